@@ -15,7 +15,7 @@ from holdfast.core.dry_run.engine import DryRunEngine
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.imports.engine import ImportEngine
 from holdfast.core.leases.engine import lease_mounts
-from holdfast.core.leases.unmounting import Unmounter
+from holdfast.core.leases.unmounting import SecondariesNeed, Unmounter
 from holdfast.core.logins.engine import lockout_mounts
 from holdfast.core.mounts.diagnostics import Diagnostics
 from holdfast.core.mounts.introspection import Introspection
@@ -89,6 +89,7 @@ class Guards:
     """Raises Unavailable while this cluster must not write."""
     check_side_effects: Callable[[], None] = field(default=lambda: None)
     """Raises Unavailable while this cluster must not change external systems."""
+    secondaries_need: SecondariesNeed = field(default=lambda _mounts, _removed_at: False)
     waited_s: Callable[[], float] = field(default=lambda: 0.0)
     """Returns how long a request may have waited unread (`SuspensionDetector`)."""
 
@@ -117,7 +118,7 @@ def build_router(
         async def find_rule_problem(scope: Scope, path: str) -> str:
             return await find_problem(transaction(), scope, path, router.patterns)
 
-        unmounter = Unmounter(engines, guards.check_side_effects)
+        unmounter = Unmounter(engines, guards.check_side_effects, guards.secondaries_need)
         analysis = Services(policies, batch, search, router.find, router.mounted)
         return [
             *system_mounts(engines, plugins.methods, batch, unmounter),

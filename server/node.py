@@ -28,6 +28,7 @@ from holdfast.cluster.raft.consensus import Consensus, Member, Role
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.downstream import check_dr_secondaries_current
 from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
@@ -456,6 +457,7 @@ class Node:
             check_disk_space=self._disk.check,
             check_fence=self._replication.fence.check_writes,
             check_side_effects=self._replication.fence.check_side_effects,
+            secondaries_need=RemovedMounts(self._replication).still_needed,
             waited_s=self._suspension.waited_s,
         )
         self._core = Core(

@@ -152,7 +152,8 @@ def tune(app: App, /, path: str, **settings: Any) -> None:
 def move(app: App, source: str, destination: str) -> None:
     """Move an auth method to another path.
 
-    Its users, roles and tokens are preserved. Policies that refer to the old path are not updated.
+    Its users, roles and tokens are preserved. Network rules and quotas are copied to the new path.
+    ACL policies are not updated: a warning reports the denials that no longer apply.
 
     \b
     Example:

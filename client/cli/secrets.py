@@ -115,7 +115,8 @@ def tune(app: App, /, path: str, options: tuple[str, ...], **settings: Any) -> N
 def move(app: App, source: str, destination: str) -> None:
     """Move a secrets engine to another path.
 
-    Its data is preserved. Policies that refer to the old path are not updated.
+    Its data is preserved. Network rules and quotas are copied to the new path.
+    ACL policies are not updated: a warning reports the denials that no longer apply.
 
     \b
     Example:

@@ -52,7 +52,7 @@ async def find_ids(txn: Transaction, prefix: str, mounts: Mapping[str, str], lim
 async def _add_moved(view: StorageView, ids: list[str], mounts: Mapping[str, str], limit: int) -> list[str] | None:
     searched = 0
     for uuid, inner in mounts.items():
-        async for lease_id in _ids_of_mount(view, uuid):
+        async for lease_id in ids_of_mount(view, uuid):
             searched += 1
             if inner in lease_id and lease_id not in ids:
                 entry = await store.load(view, lease_id)
@@ -63,7 +63,8 @@ async def _add_moved(view: StorageView, ids: list[str], mounts: Mapping[str, str
     return ids
 
 
-async def _ids_of_mount(view: StorageView, uuid: str) -> AsyncIterator[str]:
+async def ids_of_mount(view: StorageView, uuid: str) -> AsyncIterator[str]:
+    """Yield the IDs of the leases that a mount has issued, at any of its paths."""
     walk = Walk(f"mount/{uuid}")
     while paths := await walk.page(view, _PAGE):
         await asyncio.sleep(0)

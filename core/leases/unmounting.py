@@ -2,12 +2,15 @@
 
 Credentials in external systems are revoked first. If one fails, the mounts stay, so that an operator can still correct
 their connections. A second pass, after the removal, revokes the other leases and those that were issued meanwhile.
+Performance secondaries revoke their own leases when they see the removal, and a primary waits for their reports.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+import hashlib
+import sys
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -17,7 +20,8 @@ from holdfast.core.leases.engine_calls import LeaseHooks
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import revoke_now
-from holdfast.core.mounts.table import Mount
+from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount
+from holdfast.core.namespaces.table import TABLE_PATH
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import Engine, HandlerContext, Response
 from holdfast.core.plugin.hooks import hooks_by_type
@@ -31,34 +35,111 @@ TIMEOUT_S = 20.0
 _HELD = "the leases are not revoked, because this cluster changes no external system: their credentials still work"
 _UNFINISHED = "the remaining leases are being deleted in the background"
 
+_POLL_S = 0.25
+_UNCONFIRMED_MAX = 100
+
+SecondariesNeed = Callable[[Collection[str], int], bool]
+"""See `RemovedMounts.still_needed`."""
+
 Remove = Callable[[Transaction], Awaitable[None]]
 
 
 class Unmounter:
-    """Removes mounts together with their leases. The arguments are those of `LeasesEngine`."""
+    """Removes mounts together with their leases. engines, check_side_effects: as for `LeasesEngine`."""
 
-    def __init__(self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> None:
+    def __init__(
+        self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None], secondaries_need: SecondariesNeed
+    ) -> None:
+        self._secondaries_need = secondaries_need
         self._engines = hooks_by_type(engines)
         self._check_side_effects = check_side_effects
+        self._unconfirmed: dict[bytes, Collection[str]] = {}
+        """The mount UUIDs of the latest removals that have not succeeded yet, by a hash of their path."""
 
-    async def remove(self, ctx: HandlerContext, txn: Transaction, mounts: Sequence[Mount], remove: Remove) -> Response:
+    def repeat(self, ctx: HandlerContext, txn: Transaction, path: str) -> Response:
+        """Return the response for a path where nothing is left to remove. A retry waits like the first attempt."""
+        uuids = self._unconfirmed.get(_key(ctx, txn, path))
+        return Response(follow_up=partial(self._confirm, ctx, uuids, _deadline()) if uuids else None)
+
+    async def remove(
+        self, ctx: HandlerContext, txn: Transaction, path: str, mounts: Sequence[Mount], remove: Remove
+    ) -> Response:
         """Return the response to a request that removes a mount or a namespace.
 
-        remove: writes the removal, in this transaction or a later one.
+        path: its path in the request's namespace. remove: writes the removal, in this transaction or a later one.
         """
         hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
         leased = [mount async for mount in paced(mounts) if await _has_leases(txn, mount)]
         external = [mount for mount in leased if not hooks.revokes_in_view(mount.type)]
-        deadline = asyncio.get_running_loop().time() + TIMEOUT_S
-        removal = _Removal(ctx, hooks, deadline)
-        if not external:
+        remote = [
+            mount.uuid
+            for mount in mounts
+            if mount.kind is Kind.SECRET and not (mount.local or hooks.revokes_in_view(mount.type))
+        ]
+        removal = _Removal(ctx, hooks, _deadline())
+        if not external and not (remote and self._secondaries_need(remote, sys.maxsize)):
             await remove(txn)
-            return Response(follow_up=partial(removal.delete_leases, leased) if leased else None)
+            return Response(follow_up=partial(removal.revoke_rest, leased) if leased else None)
         if not await is_activated(txn):
             await remove(txn)
             return Response(warnings=(_HELD,))
-        self._check_side_effects()
-        return Response(follow_up=partial(removal.revoke_and_remove, external, leased, remove))
+        if external:
+            self._check_side_effects()
+        key = _key(ctx, txn, path)
+        uuids = {*remote, *(mount.uuid for mount in external)}
+
+        async def finish(commit: Commit) -> Sequence[str]:
+            await removal.revoke_first(external, commit)
+            self._unconfirmed[key] = uuids
+            if len(self._unconfirmed) > _UNCONFIRMED_MAX:
+                del self._unconfirmed[next(iter(self._unconfirmed))]
+            await commit(remove)
+            warnings = await removal.revoke_rest(leased, commit)
+            if warnings or remote:
+                await self._confirm(ctx, uuids, removal.deadline, commit, revoked_here=not warnings)
+            self._unconfirmed.pop(key, None)
+            return warnings
+
+        return Response(follow_up=finish)
+
+    async def _confirm(
+        self,
+        ctx: HandlerContext,
+        uuids: Collection[str],
+        deadline: float,
+        commit: Commit,
+        *,
+        revoked_here: bool = False,
+    ) -> Sequence[str]:
+        """Wait until removed mounts have no leases here or at a secondary. Raises FollowUpFailed."""
+
+        async def any_left(txn: Transaction) -> bool:
+            return not revoked_here and any([await expiration.any_left(txn, f"mount/{uuid}") for uuid in uuids])
+
+        removed_at = await commit(partial(_tables_revision, ctx))
+        while (is_here := await commit(any_left)) or self._secondaries_need(uuids, removed_at):
+            if asyncio.get_running_loop().time() >= deadline:
+                raise FollowUpFailed(
+                    f"the removal took effect, but {'this cluster' if is_here else 'a performance secondary'} has not"
+                    " confirmed that its leases are revoked. It keeps trying: see its sys/leases/count"
+                )
+            await asyncio.sleep(_POLL_S)
+        return ()
+
+
+def _deadline() -> float:
+    return asyncio.get_running_loop().time() + TIMEOUT_S
+
+
+async def _tables_revision(ctx: HandlerContext, txn: Transaction) -> int:
+    tables = TABLE_PATH, ctx.scope.shared(MOUNTS_NAME)
+    for path in tables:
+        await txn.get(path)
+    return max(txn.revisions[txn.physical(path)] for path in tables)
+
+
+def _key(ctx: HandlerContext, txn: Transaction, path: str) -> bytes:
+    return hashlib.sha256(txn.physical(ctx.scope.shared()) + path.encode()).digest()
 
 
 async def _has_leases(txn: Transaction, mount: Mount) -> bool:
@@ -74,9 +155,8 @@ class _Removal:
     deadline: float
     """On the event loop's clock."""
 
-    async def revoke_and_remove(
-        self, external: Sequence[Mount], leased: Sequence[Mount], remove: Remove, commit: Commit
-    ) -> Sequence[str]:
+    async def revoke_first(self, external: Sequence[Mount], commit: Commit) -> None:
+        """Before the removal, revoke the external credentials. Raises FollowUpFailed."""
         if problem := await self._revoke(external, commit):
             for mount in external:
                 await commit(partial(self._queue_revocation, mount))
@@ -85,16 +165,9 @@ class _Removal:
                 " continues in the background: check the external system and repeat the request, or first discard the"
                 " leases with `holdfast lease revoke -prefix -force`"
             )
-        await commit(remove)
-        if problem := await self._revoke(external, commit):
-            raise FollowUpFailed(
-                f"the removal took effect, but the engine failed to revoke the newest leases ({problem}). Revocation"
-                " continues in the background: see sys/leases/count"
-            )
-        return await self.delete_leases([mount for mount in leased if mount not in external], commit)
 
-    async def delete_leases(self, mounts: Sequence[Mount], commit: Commit) -> Sequence[str]:
-        """Revoke the leases of removed mounts that have nothing in an external system."""
+    async def revoke_rest(self, mounts: Sequence[Mount], commit: Commit) -> Sequence[str]:
+        """After the removal, revoke the remaining leases. Return a warning if some are left."""
         return (_UNFINISHED,) if await self._revoke(mounts, commit) else ()
 
     async def _revoke(self, mounts: Sequence[Mount], commit: Commit) -> str:

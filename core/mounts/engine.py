@@ -1,8 +1,8 @@
 """`sys/mounts` and `sys/auth`: enable, tune, move and disable secrets engines and auth methods, as in Vault.
 
 Disabling removes the mount from the table (`leases/unmounting.py`); garbage collection deletes its data later.
-Moving changes only the path. Disabling an auth method invalidates its tokens, because every use of a token checks that
-its mount is still in the table.
+Moving changes the path, and copies its restrictions (`moved_rules.py`). Disabling an auth method invalidates its
+tokens, because every use of a token checks that its mount is still in the table.
 """
 
 from __future__ import annotations
@@ -19,6 +19,8 @@ from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
+from holdfast.core.mounts.moved_policies import warn_about_denials
+from holdfast.core.mounts.moved_rules import copy_rules
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import (
@@ -506,19 +508,20 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
     _checked_kind(ctx, path)
     table = await mount_table_in(view)
     mount = table.mounts.get(path)
-    if mount is None:  # as in Vault, disabling a missing mount succeeds
-        return Response()
     if unmounter is None:
-        _drop(view, table, ctx.scope, mount)
+        if mount is not None:
+            _drop(view, table, ctx.scope, mount)
         return Response()
+    assert isinstance(view, View)
+    if mount is None:  # as in Vault, disabling a missing mount succeeds
+        return unmounter.repeat(ctx, transaction_of(view), path)
 
     async def remove(txn: Transaction) -> None:
         current = await find_mount_table(txn, ctx.scope)
         if current is not None and mount.uuid in current.by_uuid:
             _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
 
-    assert isinstance(view, View)
-    return await unmounter.remove(ctx, transaction_of(view), [mount], remove)
+    return await unmounter.remove(ctx, transaction_of(view), path, [mount], remove)
 
 
 def _drop(view: StorageView, table: MountTable, scope: Scope, mount: Mount) -> None:
@@ -542,8 +545,12 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     await ctx.authorize(_DISABLE[mount.kind], {"path": old_name})
     await ctx.authorize(_ENABLE[mount.kind], {"path": new_name}, parameters={"type": mount.type_name})
     _check_path_available(MountTable(mounts), target)
-    _store_table(view, table, {**mounts, target: msgspec.structs.replace(mount, unused=False)})
-    return Response(data={"migration_id": mount.uuid})
+    _store_table(view, table, {**mounts, target: msgspec.structs.replace(mount, unused=False, was_moved=True)})
+    warnings = []
+    if isinstance(view, View):  # there are no rules or policies outside a node
+        warnings += await copy_rules(ctx, transaction_of(view), source, target)
+        warnings += await warn_about_denials(ctx, transaction_of(view), source, target)
+    return Response(data={"migration_id": mount.uuid}, warnings=tuple(warnings))
 
 
 async def _move_status(ctx: HandlerContext, view: StorageView) -> Response:

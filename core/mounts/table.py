@@ -140,6 +140,8 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     external_entropy_access: bool = False
     plugin: BinaryPlugin | None = None
     """Set if `type` is BINARY_TYPE. Requires feature level 3."""
+    was_moved: bool = False
+    """Tells lease count quotas to look for leases under other paths. Releases up to 0.4.0 do not set or keep it."""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""

@@ -296,7 +296,7 @@ async def _delete(unmounter: Unmounter, ctx: HandlerContext, tree: StorageView) 
     scope = table.scope(f"{ctx.scope.path}{ctx.fields['path']}/")
     if scope is None:  # as in Vault, deleting a missing namespace succeeds
         _reject_seal_action(ctx)
-        return Response()
+        return unmounter.repeat(ctx, txn, ctx.fields["path"])
     table.check_open(scope)
     if _has_children(table, scope):
         raise FailedPrecondition("the namespace has child namespaces: delete them first")
@@ -304,7 +304,7 @@ async def _delete(unmounter: Unmounter, ctx: HandlerContext, tree: StorageView) 
     with suppress(BadRecord):  # an unreadable table must not prevent the deletion
         mount_table = await find_mount_table(txn, scope)
     mounts = [] if mount_table is None else list(mount_table.mounts.values())
-    return await unmounter.remove(ctx, txn, mounts, partial(_drop, scope))
+    return await unmounter.remove(ctx, txn, ctx.fields["path"], mounts, partial(_drop, scope))
 
 
 async def _drop(scope: Scope, txn: Transaction) -> None:

@@ -35,6 +35,11 @@ class NetworkRule(msgspec.Struct, frozen=True, kw_only=True):
     staged: tuple[str, ...] | None = None
     description: str = ""
 
+    @property
+    def role(self) -> str:
+        """Always empty: unlike a quota, a rule applies to logins with any role."""
+        return ""
+
 
 class BreakGlass(msgspec.Struct, frozen=True, kw_only=True):
     """A suspension of all network rules. opened, until: Unix time in seconds. reason: the operator's explanation."""

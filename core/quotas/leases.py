@@ -7,7 +7,7 @@ A quota is never exceeded, regardless of concurrency and leader changes. A new l
 Counting runs in paced pages, once for all waiters, and at most once per second or per ten times the last count's
 duration. A rejection states that wait. A lease with an unknown outcome counts until a later write has been applied.
 
-A lease counts under the path in its ID, even if its mount moves, and until it is revoked, even if it is irrevocable.
+A lease counts under the path in its ID and under its mount's current path, until it is revoked.
 The quota is checked in the request's transaction after the engine returns a lease, so a rejected request has no effect.
 Unlike in Vault, tokens have no leases, so there are no lease quotas on auth methods or roles. A namespace's quotas
 cover its descendants. Rejected: decrementing the bound (every way for a lease to end would have to do so exactly once).
@@ -21,8 +21,10 @@ from collections.abc import Callable
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.leases import prefixes, store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, QuotaTarget
 from holdfast.core.quotas.limiter import rules_path
@@ -183,6 +185,24 @@ class LeaseQuotas:
             if stop > after:
                 result += await self._count_range(after, stop)
                 after = stop + _AFTER
+        return result + await self._count_moved(target)
+
+    async def _count_moved(self, target: QuotaTarget) -> int:
+        """Count the leases that a quota covers only at the current path of their mount."""
+        txn = Transaction(self._consensus, self._barrier())
+        view = txn.view(LEASES_PREFIX)
+        prefix = target.namespace + target.path
+        scope = (await stored_namespaces(txn)).locate("", prefix).scope
+        if not target.path or (table := await find_mount_table(txn, scope)) is None:
+            return 0
+        result = 0
+        for uuid in (await prefixes.mounts_under(txn, prefix)).keys() & table.by_uuid.keys():
+            if not table.by_uuid[uuid].was_moved:
+                continue
+            path = scope.path + table.path_by_uuid[uuid]
+            async for lease_id in prefixes.ids_of_mount(view, uuid):
+                if not target.holds(lease_id) and (entry := await store.load(view, lease_id)) is not None:
+                    result += target.holds(path + lease_id.removeprefix(entry.mount_path))
         return result
 
     async def _count_range(self, after: bytes, stop: bytes) -> int:

@@ -12,7 +12,7 @@ The most specific limit in a namespace applies, even if it is higher than a broa
 are exempt, so that a limit can always be removed. A rejection states when the next token is available. The SDK waits
 that long plus jitter, or fails immediately if that exceeds its deadline.
 
-Rejected: grouping by entity (unknown before authentication); quotas that follow a moved mount.
+Rejected: grouping by entity (unknown before authentication).
 """
 
 from __future__ import annotations

@@ -19,6 +19,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.assembly import Guards, Plugins, Settings
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditSource
 from holdfast.core.audit_search.cluster import ClusterSearch
+from holdfast.core.background.garbage_collection import RemovedMounts
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.binary.backends import Backends
@@ -103,6 +104,7 @@ class CoreNode:
         self.engines = tuple(engines)
         self.sealed = False
         self.role = ClusterRole()
+        self.removed_mounts: RemovedMounts | None = None
         self.waited_s = 0.0
         self.token = ""
         self.forwarder = forwarder or Unreachable()
@@ -139,6 +141,9 @@ class CoreNode:
                 check_disk_space=check_disk_space,
                 check_fence=check_fence,
                 check_side_effects=check_side_effects,
+                secondaries_need=lambda mounts, at: bool(
+                    self.removed_mounts and self.removed_mounts.still_needed(mounts, at)
+                ),
                 waited_s=lambda: self.waited_s,
             ),
             settings=Settings(

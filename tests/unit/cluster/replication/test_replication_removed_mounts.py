@@ -20,6 +20,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 
 
@@ -135,3 +136,27 @@ async def test_unmount_at_a_secondary_waits_for_its_credentials() -> None:
         await secondary.ask("delete", "sys/mounts/db")
         assert engine.users == 0
         assert "db/" not in await primary.ask("read", "sys/mounts")
+
+
+@virtual
+async def test_unmount_at_the_primary_waits_for_the_secondarys_credentials() -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        primary.removed_mounts = RemovedMounts(primary.replication)
+        for mount in ("first", "second"):
+            await secondary.ask("update", f"sys/mounts/{mount}", {"type": "users"})
+            await secondary.ask("update", f"{mount}/config")
+            await secondary.ask("read", f"{mount}/creds")
+        for _attempt in range(2):
+            with pytest.raises(FailedPrecondition, match="has not confirmed"):
+                await primary.ask("delete", "sys/mounts/first", timeout_s=30)
+        unmount = asyncio.create_task(primary.ask("delete", "sys/mounts/second", timeout_s=30))
+        keeper = housekeeper(secondary)
+        await asyncio.sleep(2)
+        await run_due_work(keeper)
+        await asyncio.sleep(2)
+        assert not unmount.done()
+        await revoke_due_leases(secondary, engine)
+        await run_due_work(keeper)
+        await unmount
+        assert engine.users == 0

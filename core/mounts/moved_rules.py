@@ -1,0 +1,147 @@
+"""Copies the network rules and quotas of a mount's old path to its new path, in the transaction that moves it.
+
+Both paths keep their own rules, and no rule is loosened. Copies are ordinary rules, so requests cost no more, and
+earlier releases enforce them. If one rule cannot express both restrictions, the move is rejected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from ipaddress import collapse_addresses
+from itertools import count
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import AUTH_PREFIX
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.network import guard
+from holdfast.core.network import rules as network
+from holdfast.core.network.rules import NetworkRule, NetworkRules
+from holdfast.core.plugin import HandlerContext
+from holdfast.core.quotas import limiter
+from holdfast.core.quotas.rules import RULES_MAX, LeaseCount, Quotas, RateLimit, Rules
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.transaction import Transaction
+
+R = TypeVar("R", NetworkRule, RateLimit, LeaseCount)
+
+_STEM_BYTES_MAX = 116
+"""Leaves room for a suffix in a name of 128 bytes."""
+
+
+async def copy_rules(ctx: HandlerContext, txn: Transaction, source: str, target: str) -> list[str]:
+    """Copy the rules in the request's namespace and its ancestors. Return warnings. Raises FailedPrecondition."""
+    warnings = []
+    for scope in (await stored_namespaces(txn)).from_root(ctx.scope):
+        base = ctx.scope.path.removeprefix(scope.path)
+        move = _Move(base + source, base + target, source.startswith(AUTH_PREFIX), ctx.caller.scope.contains(scope))
+        await _copy_network_rules(txn, scope, move)
+        await _copy_quotas(txn, scope, move)
+        warnings += move.warnings
+    return warnings
+
+
+async def _copy_network_rules(txn: Transaction, scope: Scope, move: _Move) -> None:
+    stored = NetworkRules.decode(await txn.get(guard.rules_path(scope)))
+    rules = dict(stored.rules)
+    enforced = {name: rule for name, rule in rules.items() if rule.allowed is not None}
+    move.copy("network rule", enforced, rules, _allows_no_more, network.RULES_MAX)
+    for name, rule in stored.rules.items():  # a staged rule denies nothing, so it never prevents a move
+        inner = move.inner(rule.path, move.source)
+        if rule.allowed is None and inner is not None and move.may_write and len(rules) < network.RULES_MAX:
+            move.add("network rule", name, replace(rule, path=move.target + inner), rules)
+    if rules != stored.rules:
+        txn.put(guard.rules_path(scope), replace(stored, rules=rules).encode())
+
+
+async def _copy_quotas(txn: Transaction, scope: Scope, move: _Move) -> None:
+    stored = Quotas.decode(await txn.get(limiter.rules_path(scope)))
+    quotas = replace(stored, rate_limits=dict(stored.rate_limits), lease_counts=dict(stored.lease_counts))
+    move.copy("rate limit quota", stored.rate_limits, quotas.rate_limits, _is_no_faster, RULES_MAX)
+    move.copy("lease count quota", stored.lease_counts, quotas.lease_counts, _is_no_larger, RULES_MAX)
+    if quotas != stored:
+        txn.put(limiter.rules_path(scope), quotas.encode())
+
+
+@dataclass(repr=False)
+class _Move:
+    """A move as one namespace's rules see it."""
+
+    source: str
+    target: str
+    ignores_case: bool
+    may_write: bool
+    """False above the caller's namespace, whose rules a tenant must neither see nor fill up."""
+    warnings: list[str] = field(default_factory=list)
+
+    def copy(
+        self, kind: str, enforced: Mapping[str, R], rules: dict[str, R], implies: Callable[[R, R], bool], limit: int
+    ) -> None:
+        """Add to `rules` what makes each new path as restricted as its old one. implies: is at least as strict."""
+        before = Rules(enforced.items())
+        governing = {("", rule.role): before.deciding(self.source, rule.role) for rule in enforced.values()}
+        for rule in enforced.values():
+            if (inner := self.inner(rule.path, self.target)) is not None:
+                governing[inner, rule.role] = before.deciding(self.source + inner, rule.role)
+        for name, rule in enforced.items():
+            if (inner := self.inner(rule.path, self.source)) is not None:
+                governing[inner, rule.role] = name, rule
+        for (inner, role), old in sorted(governing.items()):
+            new = before.deciding(self.target + inner, role)
+            if old is None or (new is not None and implies(new[1], old[1])):
+                continue
+            name, rule = old
+            if role and not rule.role and (new is None or not new[1].role):  # the copy for all roles covers it
+                continue
+            if not self.may_write:
+                raise FailedPrecondition(
+                    f"the move would lift a {kind} of a parent namespace: ask its administrator to move the mount"
+                )
+            if len(rules) >= limit:
+                raise FailedPrecondition(f"the move needs another {kind}, and the limit is {limit}: delete one first")
+            is_stricter = new is None or (implies(rule, new[1]) and rule.role.lower() == role.lower())
+            if not (is_stricter and self.add(kind, name, replace(rule, path=self.target + inner), rules)):
+                raise FailedPrecondition(
+                    f"the move would lift the {kind} {name}, because another one applies to the new path: first"
+                    " enforce one there that is at least as strict, or choose another path"
+                )
+
+    def add(self, kind: str, name: str, copy: R, rules: dict[str, R]) -> bool:
+        """Add the copy of a rule. Return False if a different rule has its path and role."""
+        for other in rules.values():
+            if other.path.removesuffix("/") == copy.path.removesuffix("/") and other.role.lower() == copy.role.lower():
+                return other == copy
+        stem = name.encode()[:_STEM_BYTES_MAX].decode(errors="ignore")
+        new_name = next(free for number in count(1) if (free := f"{stem}-moved-{number}") not in rules)
+        rules[new_name] = copy
+        self.warnings.append(f"the {kind} {name} was copied to {new_name} for the new path, and remains in place")
+        return True
+
+    def inner(self, path: str, mount: str) -> str | None:
+        """Return the part of a rule's path that is inside a mount, or None if it is not in the mount."""
+        head = f"{path}/"[: len(mount)]
+        is_inside = head == mount or (self.ignores_case and head.lower() == mount.lower())
+        return path[len(mount) :].removesuffix("/") if is_inside else None
+
+
+def _allows_no_more(rule: NetworkRule, other: NetworkRule) -> bool:
+    def merged(cidrs: tuple[str, ...], version: int) -> list[Any]:
+        networks: list[Any] = [block for block in network.parsed(cidrs) if block.version == version]
+        return list(collapse_addresses(networks))
+
+    wider = other.allowed or ()
+    return rule is other or all(
+        merged((*wider, *(rule.allowed or ())), version) == merged(wider, version) for version in (4, 6)
+    )
+
+
+def _is_no_faster(quota: RateLimit, other: RateLimit) -> bool:
+    is_shared_as_widely = quota.group_by in ("none", other.group_by)
+    return is_shared_as_widely and quota.rate / quota.interval_s <= other.rate / other.interval_s
+
+
+def _is_no_larger(quota: LeaseCount, other: LeaseCount) -> bool:
+    return quota.max_leases <= other.max_leases

@@ -1,0 +1,113 @@
+"""Moving a mount lifts no network rule or quota, and warns about ACL denials."""
+
+import pytest
+from support.core_node import CoreNode
+from support.node.leases import issue_lease, lease_node
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.proto.errors import FailedPrecondition, NotFound, Overloaded, PermissionDenied
+
+OFFICE, BRANCH, OUTSIDE = "192.0.2.1", "192.0.2.200", "198.51.100.1"
+OFFICE_ONLY, COMPANY = "192.0.2.0/25", "192.0.2.0/24"
+
+
+async def node_with_rules(rules: dict[str, str]) -> CoreNode:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/mounts/prod/kv", {"type": "kv", "options": {"version": "2"}})
+    for number, (path, cidr) in enumerate(rules.items()):
+        rule = {"path": f"team/{path}", "cidrs": [cidr], "mode": "enforced"}
+        await node.ask("update", f"sys/network-rules/rule/r{number}", rule)
+    return node
+
+
+async def move(node: CoreNode, source: str = "prod/kv", target: str = "new/kv", token: str = "") -> str:
+    response = await node.respond(
+        "update", "team/sys/remount", {"from": source, "to": target}, token=token or node.token
+    )
+    return " ".join(response.warnings)
+
+
+async def admitted(node: CoreNode, mount: str) -> list[str]:
+    addresses = []
+    for address in (OFFICE, BRANCH, OUTSIDE):
+        with pytest.raises((NotFound, PermissionDenied)) as raised:
+            await node.ask("read", f"team/{mount}/data/app", remote_address=f"{address}:1")
+        if isinstance(raised.value, NotFound):
+            addresses.append(address)
+    return addresses
+
+
+@pytest.mark.parametrize("path", ["prod/kv", "prod/", "pr*", "prod/kv/*", "prod/kv/data/a*", "prod/kv/app"])
+async def test_network_rule_follows_the_mount_and_stays_at_its_path(path: str) -> None:
+    node = await node_with_rules({path: OFFICE_ONLY})
+    assert "r0-moved-1" in await move(node)
+    assert await admitted(node, "new/kv") == [OFFICE]
+    assert await move(node, "new/kv", "prod/kv") + await move(node) == ""
+    await node.ask("update", "team/sys/mounts/prod/kv", {"type": "kv", "options": {"version": "2"}})
+    assert await admitted(node, "prod/kv") == [OFFICE]
+
+
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        ({"prod/kv": COMPANY, "new": OFFICE_ONLY}, [OFFICE]),
+        ({"prod/kv": OFFICE_ONLY, "new": COMPANY}, [OFFICE]),
+        ({"prod/kv": OFFICE_ONLY, "prod/kv/data/app": COMPANY}, [OFFICE, BRANCH]),
+    ],
+)
+async def test_rules_of_both_paths_apply_after_a_move(rules: dict[str, str], expected: list[str]) -> None:
+    node = await node_with_rules(rules)
+    await move(node)
+    assert await admitted(node, "new/kv") == expected
+
+
+@pytest.mark.parametrize("other", [{"new/kv": COMPANY}, {"new/kv/data/app": COMPANY}, {"new": f"{OUTSIDE}/32"}])
+async def test_move_is_rejected_if_the_rules_conflict(other: dict[str, str]) -> None:
+    node = await node_with_rules({"prod/kv": OFFICE_ONLY} | other)
+    with pytest.raises(FailedPrecondition, match="would lift the network rule r0"):
+        await move(node)
+    assert "prod/kv/" in await node.ask("read", "team/sys/mounts")
+
+
+async def test_tenant_cannot_move_a_mount_away_from_a_parents_rule() -> None:
+    node = await node_with_rules({"prod/kv": OFFICE_ONLY})
+    policy = 'path "*" { capabilities = ["create", "update", "delete", "sudo"] }'
+    await node.ask("update", "team/sys/policies/acl/admin", {"policy": policy})
+    token = await node.token_by("team/auth/token/create", {"policies": ["admin"]})
+    with pytest.raises(FailedPrecondition, match="parent namespace"):
+        await move(node, token=token)
+
+
+async def test_rate_limit_follows_the_mount() -> None:
+    node = await CoreNode(rate_limiter=RateLimiter(runtime=Runtime(monotonic=lambda: 0.0))).bootstrap()
+    await node.ask("update", "sys/quotas/rate-limit/slow", {"path": "secret/", "rate": 1, "interval": "1h"})
+    await node.ask("update", "sys/remount", {"from": "secret", "to": "moved"})
+    await node.ask("read", "moved/config")
+    with pytest.raises(Overloaded):
+        await node.ask("read", "moved/config")
+
+
+async def test_lease_quota_counts_the_leases_from_before_a_move() -> None:
+    node = await lease_node()
+    await node.ask("update", "sys/quotas/lease-count/few", {"path": "lease/", "max_leases": 2})
+    await issue_lease(node)
+    await node.ask("update", "sys/remount", {"from": "lease", "to": "moved"})
+    await node.ask("read", "moved/creds/r")
+    with pytest.raises(Overloaded):
+        await node.ask("read", "moved/creds/r")
+
+
+async def test_move_warns_about_the_denials_that_it_leaves_behind() -> None:
+    node = await node_with_rules({})
+    for path, capability, patterns in (
+        ("team/sys/policies/acl/left", "deny", ["prod/kv/data/app"]),
+        ("sys/policies/acl/parent", "deny", ["team/prod/*"]),
+        ("team/sys/policies/acl/prepared", "deny", ["prod/kv/data/app", "new/kv/data/app"]),
+        ("team/sys/policies/acl/wildcard", "deny", ["+/kv/data/app"]),
+        ("team/sys/policies/acl/grant", "read", ["prod/kv/*"]),
+    ):
+        text = "\n".join(f'path "{pattern}" {{ capabilities = ["{capability}"] }}' for pattern in patterns)
+        await node.ask("update", path, {"policy": text})
+    assert "(2 in this namespace and its parents, including left)" in await move(node)
