@@ -233,13 +233,14 @@ class LeasesEngine:
             return await revoke_tokens(ctx, txn, relative)
         prefix = _prefix(ctx)
         mounts = await prefixes.mounts_under(txn, prefix)
-        ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if ctx.vault_api else 0)
+        ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX)
         if ids == []:
             return count_response(0)
-        if ids is not None:  # the job below removes the leases that fail here
+        if ids is not None and ctx.vault_api:  # the job below removes the leases that fail here
             hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
             if not await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S):
                 return Response()
+        await expiration.mark(txn, (ids or [])[: expiration.PAGE], ctx.now, force=True)  # an unmount may follow at once
         await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix, mounts=mounts, force=True), ctx.random_bytes)
         return Response(
             warnings=("the leases are removed even if revocation fails: verify that their secrets no longer work",)

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from holdfast.core.imports.state import is_activated
-from holdfast.core.leases import expiration, revocation_jobs
+from holdfast.core.leases import expiration, revocation_jobs, store
 from holdfast.core.leases.engine_calls import LeaseHooks
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -191,6 +191,8 @@ class _Removal:
         if timeout_s <= 0:
             return None, "too many for one request"
         ids = await expiration.ids_to_mark(txn, [f"{index}/{ref}" for ref in refs])
+        entries = [await store.load(txn.view(LEASES_PREFIX), lease_id) for lease_id in ids]
+        ids = [entry.id for entry in entries if entry is not None and not entry.force]
         problems = await revoke_now(self.hooks, txn, ids, self.ctx.now, timeout_s=timeout_s)
         await expiration.mark(txn, list(problems), self.ctx.now)
         return refs[-1], ", ".join(sorted(set(problems.values())))

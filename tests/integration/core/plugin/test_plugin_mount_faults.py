@@ -4,6 +4,7 @@ import asyncio
 import functools
 import os
 import signal
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -23,6 +24,7 @@ from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import ROLLBACK_S, BinaryEngine
 from holdfast.core.http_settings import SETTINGS_PATH
 from holdfast.core.imports.state import STATE_PATH
+from holdfast.core.leases import unmounting
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.mounts.plugin_help import DESCRIPTION_NAME
 from holdfast.core.plugin.binary import catalog, connection
@@ -360,7 +362,8 @@ async def test_periodic_work_and_rollback_run_once_a_minute(rig):
 async def test_disabled_mount_revokes_its_leases_and_then_stops(rig):
     await rig.ask("read", "s/creds/web")
     (location,) = (await rig.backends.locations()).values()
-    await rig.ask("delete", "sys/mounts/s")
+    with patch.object(unmounting, "_has_leases", return_value=False):  # as if another cluster had disabled it
+        await rig.ask("delete", "sys/mounts/s")
     rig.host.end_all()
     node, counts = rig.node, Counts()
     manager = ExpirationManager(

@@ -2,16 +2,19 @@
 
 from collections.abc import Awaitable, Callable
 
+import msgspec
 import pytest
 from support.core_node import CoreNode
 from support.node.leases import count_lease_records, issue_lease, lease_node
 
+from holdfast.core.imports.state import STATE_PATH, Phase, import_state
 from holdfast.core.leases import irrevocable, prefixes, unmounting
 from holdfast.core.leases.times import TRIES_MAX
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unavailable
+from holdfast.storage.transaction import Transaction
 
 LONGEST_BACKOFF_S = 760
 
@@ -154,3 +157,29 @@ async def test_unmount_leaves_no_leases_of_an_engine_without_an_external_system(
     await issue_lease(node)
     await node.ask("delete", "sys/mounts/lease")
     assert await count_lease_records(node) == 0
+
+
+@pytest.mark.parametrize("vault_api", [False, True])
+async def test_unmount_succeeds_directly_after_a_forced_revocation(vault_api: bool) -> None:
+    engine = ExternalEngine()
+    node = await lease_node(engine)
+    await issue_lease(node)
+    engine.is_down = True
+    await node.ask("update", "sys/leases/revoke-force/lease", lenient=vault_api)
+    await node.ask("delete", "sys/mounts/lease")
+    await node.jobs.expire_leases()
+    assert await count_lease_records(node) == 0
+
+
+async def test_inactive_import_is_unmounted_without_calling_the_engine() -> None:
+    engine = ExternalEngine()
+    node = await lease_node(engine)
+    await issue_lease(node)
+    txn = Transaction(node.consensus, node.barrier)
+    state = msgspec.structs.replace(await import_state(txn), phase=Phase.INACTIVE)
+    txn.put(STATE_PATH, msgspec.msgpack.encode(state))
+    await node.consensus.propose(txn.batch(), timeout_s=10)
+    assert "still work" in (await node.respond("delete", "sys/mounts/lease")).warnings[0]
+    await node.jobs.housekeeper.step()
+    await run_leader(node, LONGEST_BACKOFF_S)
+    assert engine.attempts == 0
