@@ -52,6 +52,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.request import RawBody
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -131,6 +132,7 @@ class KerberosMethod:
     work_folders = ("used",)
 
     type = "kerberos"
+    attention = (check_trusted("config/ldap", Groups, lambda groups: groups.directory.certificate),)
     sole_routes = ("config", "config/ldap", "groups", "groups/{name...}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -42,6 +42,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -157,6 +158,7 @@ class KubernetesMethod:
 
     type = "kubernetes"
     presentation = EnginePresentation(response_fields=unmasked("token_reviewer_jwt_set"))
+    attention = (check_trusted("config", Config, lambda config: config.kubernetes_ca_cert),)
     sole_routes = ("config", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -57,6 +57,7 @@ from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, DisableRotation
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, ROTATION_FIELDS, EnginePresentation
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
@@ -107,6 +108,7 @@ class LdapMethod:
 
     type = "ldap"
     presentation = EnginePresentation(response_fields=ROTATION_FIELDS, main_list="users")
+    attention = (check_trusted("config", Config, lambda config: config.directory.certificate),)
     sole_routes = ("config", "config/rotate-root", "groups", "groups/{name...}", "users", "users/{name...}")
 
     def __init__(self) -> None:

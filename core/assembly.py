@@ -7,6 +7,8 @@ from dataclasses import dataclass, field
 
 from holdfast.core.access.engine import AccessAnalysisEngine
 from holdfast.core.access.evaluator import Services
+from holdfast.core.attention.engine import AttentionEngine
+from holdfast.core.attention.scan import MountChecks
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.engine import AuditSearchEngine
 from holdfast.core.audit_search.node import NodeSearch
@@ -113,6 +115,7 @@ def build_router(
     """Return the router with all system mounts. Some of them describe the routes, so they use the router itself."""
     engines, transaction = plugins.engines, intake.committer.transaction
     search = plugins.audit_search or ClusterSearch(NodeSearch(intake.node_id, {}, transaction))
+    checks = MountChecks(engines, plugins.methods)
 
     def mounts(router: Router) -> list[SystemMount]:
         async def find_rule_problem(scope: Scope, path: str) -> str:
@@ -140,6 +143,7 @@ def build_router(
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
+            *AttentionEngine(checks, intake.committer.gate, intake.runtime.on_inconsistent).mounts(),
             *DestinationsEngine(intake.node_id, plugins.destinations).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),

@@ -94,7 +94,15 @@ class Upkeep:
         self._namespaces = replication.own_namespaces(consensus, barrier, index)
         self._filters = replication.path_filters(consensus, barrier, index)
         usage = self._usage = UsageSurvey(
-            consensus, engines=engines, barrier=barrier, index=index, runtime=runtime, interval_s=usage_interval_s
+            consensus,
+            engines=engines,
+            methods=methods,
+            barrier=barrier,
+            index=index,
+            runtime=runtime,
+            interval_s=usage_interval_s,
+            default_ttl_s=settings.default_ttl_s,
+            longest_ttl_s=settings.longest_ttl_s,
         )
         metrics.add_collector(UsageCollector(lambda: None if replication.state_tracker.closed else usage.latest))
         self.leases = ExpirationManager(

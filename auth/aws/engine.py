@@ -123,6 +123,7 @@ class AwsMethod:
 
     kind = "auth"
 
+    attention = (ROTATION.attention(),)
     period_s = 60.0
 
     def __init__(self) -> None:

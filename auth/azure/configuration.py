@@ -16,6 +16,7 @@ from holdfast.auth.common import jwt_keys
 from holdfast.auth.common.http_client import check_url, fetch_json, trust_of
 from holdfast.auth.common.settings import Settings
 from holdfast.core.plugin import Duration, HandlerContext, Integer, Redacted, StorageView, Text
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.declared import defaults, no_effect, parameters, response, updated
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
@@ -26,6 +27,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
     IdentityTokenTtl,
 )
 from holdfast.core.plugin.helpers.http_json import JsonResponse, Server
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import Format, Presentation
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -90,6 +92,8 @@ class Config(Redacted, frozen=True, kw_only=True):
         ),
     ] = ""
     client_secret_key_id: str = ""
+    client_secret_expires: datetime | None = None
+    """The expiry of that secret. It is only reported, so older releases may drop it."""
     token_url: Annotated[str, Text("OAuth token endpoint for the application, instead of the cloud's.")] = ""
     resource_manager_url: Annotated[str, Text("URL of Azure Resource Manager, instead of the cloud's.")] = ""
     graph_url: Annotated[str, Text("URL of Microsoft Graph, for rotate-root, instead of the cloud's.")] = ""
@@ -170,7 +174,9 @@ async def _from_request(ctx: HandlerContext, view: StorageView, before: Config |
     if not secret and all(getattr(before, name, None) == getattr(config, name) for name in names):
         secret = config.client_secret
     if secret != config.client_secret:
-        config = msgspec.structs.replace(config, client_secret=secret, client_secret_key_id="")
+        config = msgspec.structs.replace(
+            config, client_secret=secret, client_secret_key_id="", client_secret_expires=None
+        )
     for name in ("jwks_url", *_SECRET_URLS):
         check_url(config.url(name), name)
     trust_of(config.jwks_ca_pem, "jwks_ca_pem")
@@ -212,7 +218,12 @@ def _create_secret(config: Config, now: datetime, until: Deadline) -> Config:
     created = _application_api(config, until)("POST", "/addPassword", body).data
     if not isinstance(created, dict) or not (created.get("secretText") and created.get("keyId")):
         raise Unavailable("Microsoft Graph returned no secret: the current secret remains in use")
-    return msgspec.structs.replace(config, client_secret=created["secretText"], client_secret_key_id=created["keyId"])
+    return msgspec.structs.replace(
+        config,
+        client_secret=created["secretText"],
+        client_secret_key_id=created["keyId"],
+        client_secret_expires=expires_at,
+    )
 
 
 def _delete_secret(config: Config, secret_id: str, now: datetime, until: Deadline) -> None:  # noqa: ARG001
@@ -231,4 +242,13 @@ def _delete_secret(config: Config, secret_id: str, now: datetime, until: Deadlin
         ask("POST", "/removePassword", {"keyId": matches[0]})
 
 
+def _inspect_secret(context: AttentionContext, _name: str, config: Config) -> list[Item]:
+    return context.check_expiry(Subject.singleton(Kind.ROOT_CREDENTIAL, "config"), config.client_secret_expires)
+
+
 ROTATION = KeyRotation("config", Config, _secret_id, _create_secret, _delete_secret)
+CHECKS = (
+    ROTATION.attention(),
+    check_records("config", Config, _inspect_secret),
+    check_trusted("config", Config, lambda config: config.jwks_ca_pem),
+)

@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from holdfast.auth.azure.configuration import ROTATION, SETTINGS, Config, access_token, effective_config
+from holdfast.auth.azure.configuration import CHECKS, ROTATION, SETTINGS, Config, access_token, effective_config
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.http_client import fetch_json
@@ -114,6 +114,7 @@ class AzureMethod:
 
     kind = "auth"
 
+    attention = CHECKS
     period_s = 60.0
     work_folders = (RETIRED_KEY,)
 

@@ -37,6 +37,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, isolated
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -170,6 +171,19 @@ async def fetch_next(
     if problem is not None:
         raise problem
     return False
+
+
+def _inspect(context: AttentionContext, name: str, crl: CrlMetadata) -> list[Item]:
+    """Report a CRL that is not being refreshed, or whose expiry will reject logins."""
+    subject = Subject.listed(Kind.CRL, f"crls/{name}")
+    items = context.check_rotation(subject, datetime.fromtimestamp(crl.fetched + FETCH_S, UTC)) if crl.url else []
+    will_refresh = crl.url and not items and crl.next_update > context.now.timestamp()
+    if crl.next_update and not crl.fail_open and not will_refresh:
+        items += context.check_expiry(subject, datetime.fromtimestamp(crl.next_update, UTC))
+    return items
+
+
+CHECK = check_records("crls/", CrlMetadata, _inspect)
 
 
 def _put(view: StorageView, name: str, found: x509.CertificateRevocationList, listed: CrlMetadata) -> None:

@@ -41,6 +41,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -81,6 +82,7 @@ class CertMethod:
 
     kind = "auth"
 
+    attention = (check_trusted("roles/", Role, lambda role: role.certificate, "certs/"), lists.CHECK)
     period_s = 60.0
 
     type = "cert"

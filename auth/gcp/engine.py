@@ -152,6 +152,7 @@ class GcpMethod:
 
     kind = "auth"
 
+    attention = (ROTATION.attention(),)
     period_s = 60.0
     work_folders = (RETIRED_KEY,)
 

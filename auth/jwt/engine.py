@@ -47,6 +47,7 @@ from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.records import save
 from holdfast.proto.errors import InvalidArgument
@@ -97,6 +98,7 @@ class JwtMethod:
 
     type = "jwt"
     presentation = EnginePresentation(response_fields=unmasked("accepted reason"))
+    attention = (check_trusted("config", key_source.Config, lambda config: config.ca_pem),)
     sole_routes = ("config", "explain/{role}", "role", "role/{role}")
 
     def paths(self) -> Sequence[PathSpec]:

@@ -1,4 +1,4 @@
-"""Counts tokens, leases, entities and what engines report, on the leader, for the usage gauges.
+"""Counts tokens, leases, entities, what engines report and what needs attention, on the leader, for the usage gauges.
 
 A scrape only reads the latest result. The survey counts storage keys without decrypting them where it can, and pauses
 after about a millisecond of work. Counters that every write maintains were rejected: they would make unrelated writes
@@ -16,13 +16,16 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.attention.scan import MountChecks, Scan, lease_scans
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.throttle import REST_S
 from holdfast.core.identity import identity_prefix
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import Kind
-from holdfast.core.plugin import Engine
+from holdfast.core.plugin import Engine, attention
+from holdfast.core.plugin.attention import AttentionContext, Reason
 from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.tokens import tokens_prefix
 from holdfast.proto.errors import Unavailable
@@ -48,6 +51,7 @@ class Usage:
 
     mounts: the number of secrets engines and auth methods, by kind.
     reported: the engines' reports, by measure and engine type.
+    attention_items: the number of items that `sys/attention` would list, by kind and reason.
     incomplete_mounts: the number of mounts whose report failed.
     finished_at, duration_s: when the survey finished (Unix time), and how long it took.
     """
@@ -58,6 +62,7 @@ class Usage:
     namespaces: int = 0
     mounts: Counter[Kind] = field(default_factory=Counter)
     reported: Counter[tuple[Measure, str]] = field(default_factory=Counter)
+    attention_items: Counter[tuple[attention.Kind, Reason]] = field(default_factory=Counter)
     incomplete_mounts: int = 0
     finished_at: float = 0.0
     duration_s: float = 0.0
@@ -66,7 +71,8 @@ class Usage:
 class UsageSurvey:
     """Surveys the cluster when this node becomes the leader, and then at an interval.
 
-    engines: the secrets engines, by type.
+    engines, methods: the secrets engines and auth methods, by type.
+    default_ttl_s, longest_ttl_s: the system's TTLs.
     barrier: returns the open barrier; raises Sealed.
     interval_s: the pause between surveys; 0 disables them.
     """
@@ -80,7 +86,13 @@ class UsageSurvey:
         index: MountIndex,
         runtime: Runtime,
         interval_s: float,
+        methods: Mapping[str, Engine] | None = None,
+        default_ttl_s: int = 0,
+        longest_ttl_s: int = LONGEST_TTL_S,
     ) -> None:
+        self._checks = MountChecks(engines, methods or {})
+        self._default_ttl_s = default_ttl_s or longest_ttl_s
+        self._longest_ttl_s = longest_ttl_s
         self._consensus = consensus
         self._reports = {name: hooks.usage for name, hooks in hooks_by_type(engines).items() if hooks.usage}
         self._barrier = barrier
@@ -113,14 +125,30 @@ class UsageSurvey:
     async def _survey(self) -> Usage:
         tables, reader = await self._index.tables(), _PacedReader(self._consensus)
         usage = Usage(namespaces=len(tables.scopes), leases=await self._count(reader, f"{LEASES_PREFIX}/mount"))
+        system = AttentionContext(self._runtime.now(), self._default_ttl_s, self._longest_ttl_s)
+        await self._count_items(reader, "leases", lease_scans(Transaction(reader, self._barrier()), system.now), usage)
         for scope, table in tables.mounts.items():
             usage.tokens += await self._count(reader, f"{tokens_prefix(scope)}/id")
             usage.entities += await self._count(reader, f"{identity_prefix(scope)}/entity")
-            for mount in table.mounts.values():
+            for path, mount in table.mounts.items():
                 usage.mounts[mount.kind] += 1
                 if mount.kind is Kind.SECRET and mount.type in self._reports:
                     await self._survey_mount(reader, mount.type, mount.records(scope), usage)
+                await self._count_items(reader, mount.type, self._checks.scans(system, scope, path, mount), usage)
         return usage
+
+    async def _count_items(self, reader: _PacedReader, engine_type: str, scans: Sequence[Scan], usage: Usage) -> None:
+        problem = ""
+        for scan in scans:
+            async for _, items in scan.run(Transaction(reader, self._barrier())):
+                for item in items:
+                    usage.attention_items[item.subject.kind, item.reason] += 1
+                    if item.reason is Reason.UNCHECKED:
+                        problem = item.last_error
+                    elif measure := _measure_of(item):
+                        usage.reported[measure, engine_type] += 1
+        if problem:
+            _note_incomplete(usage, engine_type, problem)
 
     async def _survey_mount(self, reader: _PacedReader, engine_type: str, prefix: str, usage: Usage) -> None:
         context = UsageContext(self._runtime.now(), lambda folder: self._count(reader, f"{prefix}/{folder}"))
@@ -132,12 +160,25 @@ class UsageSurvey:
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything, and its message may contain secrets)
             # This includes BadRecord, which is not reported: a long survey has probably read across other writes.
-            usage.incomplete_mounts += 1
-            if usage.incomplete_mounts == 1:
-                log.warning("usage_report_failed", engine=engine_type, error=type(error).__name__)
+            _note_incomplete(usage, engine_type, type(error).__name__)
 
     async def _count(self, reader: _PacedReader, folder: str) -> int:
         return await reader.count(self._barrier().physical(folder))
+
+
+def _measure_of(item: attention.Item) -> Measure | None:
+    """Return the total that also counts an item."""
+    if item.reason is Reason.NOT_ROTATED:
+        return Measure.FAILING_ROTATIONS
+    if item.subject.kind in (attention.Kind.ISSUER, attention.Kind.CERTIFICATE):
+        return Measure.EXPIRED_CERTIFICATES if item.reason is Reason.EXPIRED else Measure.EXPIRING_CERTIFICATES
+    return None
+
+
+def _note_incomplete(usage: Usage, engine_type: str, error: str) -> None:
+    usage.incomplete_mounts += 1
+    if usage.incomplete_mounts == 1:
+        log.warning("usage_report_failed", engine=engine_type, error=error)
 
 
 class _PacedReader:

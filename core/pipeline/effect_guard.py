@@ -16,8 +16,9 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import MatchedPath, Route, Router
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces import NamespacePath
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
-from holdfast.core.pipeline.call import Target
+from holdfast.core.pipeline.call import CallKind, Target
 from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
@@ -101,9 +102,9 @@ class EffectGuard:
 
     async def allows(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
         """Return whether the caller may send another request, without parameters, to the same mount or, if the path
-        begins with "/", to the same namespace. Implements `HandlerContext.allows`."""
+        begins with "/", to the same namespace or a descendant. Implements `HandlerContext.allows`."""
         if path.startswith("/"):
-            routed, path = _in_namespace(routed), path[1:]
+            return await self._allows_in_namespace(routed, operation, path[1:])
         access = msgspec.structs.replace(self._access(routed, path, operation), wrap_s=None)
         if not (await self.policy.decide(routed.target.txn, routed.token, access)).allowed:
             return False
@@ -113,6 +114,23 @@ class EffectGuard:
         found = await self._find(routed, path, operation)
         names = () if found is None else found.fields.values()
         return await self.network.allows(routed.target, full_path, self.object_paths(routed.route, names))
+
+    async def _allows_in_namespace(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
+        """Apply the sudo requirement and the network rules of the mount and the namespace that the path leads to."""
+        target = routed.target
+        namespaces = await stored_namespaces(target.txn)
+        place = namespaces.locate(target.namespace_path.scope.path, path)
+        target = msgspec.structs.replace(target, namespace_path=place)
+        routed = msgspec.structs.replace(_in_namespace(routed), target=target)
+        found = await self._find(routed, place.path, operation)
+        needs_sudo = found is not None and found.spec.sudo
+        access = msgspec.structs.replace(self._access(routed, place.path, operation), wrap_s=None, sudo=needs_sudo)
+        if not (await self.policy.decide(target.txn, routed.token, access)).allowed:
+            return False
+        if target.call.kind is CallKind.INTERNAL:
+            return True
+        objects = () if found is None else self.object_paths(found, found.fields.values())
+        return await self.network.allows(target, place.path, objects)
 
     def object_paths(self, route: Route | MatchedPath, names: Iterable[str]) -> Sequence[str]:
         """Return the paths by which network rules can name a request's objects: `secret/app` for `secret/data/app`."""

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequenc
 from dataclasses import dataclass, field, fields
 from typing import Any, TypeVar, cast
 
+from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import Field
@@ -67,6 +68,8 @@ class Hooks:
     restriction: Callable[[HandlerContext, StorageView], _Async[Restriction | None]] | None = None
     name_folders: Callable[[str], Sequence[str]] | None = None
 
+    attention: Sequence[RecordCheck] = ()
+    """See `attention.py`."""
     deferrable_folder: str = ""
     """The storage folder whose new records a performance secondary may send to its primary later."""
     renew_login: Callable[[HandlerContext, Any], _Async[Login | None]] | None = None
@@ -79,6 +82,8 @@ NO_HOOKS = Hooks()
 def resolve_hooks(engine: Engine) -> Hooks:
     """Return the hooks that a plugin has now."""
     declared = {hook.name: getattr(engine, hook.name) for hook in fields(Hooks) if hasattr(engine, hook.name)}
+    if not _are_checks(declared.get("attention")):  # an earlier plugin may use the name for something else
+        declared.pop("attention", None)
     declared["revokes_in_view"] = declared.get("revokes_in_view") is True
     declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
     return Hooks(**declared)
@@ -87,6 +92,10 @@ def resolve_hooks(engine: Engine) -> Hooks:
 def hooks_by_type(engines: Mapping[str, Engine]) -> Mapping[str, Hooks]:
     """Resolve the hooks of several plugins."""
     return {name: resolve_hooks(engine) for name, engine in engines.items()}
+
+
+def _are_checks(value: object) -> bool:
+    return isinstance(value, Sequence) and all(isinstance(check, RecordCheck) for check in value)
 
 
 def _periodic_task(engine: Periodic) -> PeriodicTask:

@@ -41,14 +41,3 @@ class ReportsUsage(Protocol):
 
 
 UsageReport = Callable[[UsageContext, StorageView], AsyncIterator[tuple[Measure, int]]]
-
-
-def combine_reports(*reports: UsageReport) -> UsageReport:
-    """Return a `usage` function that yields the amounts of all `reports`."""
-
-    async def usage(context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:
-        for report in reports:
-            async for amount in report(context, view):
-                yield amount
-
-    return usage

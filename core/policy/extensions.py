@@ -113,6 +113,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
     "auth/token": (Extension("access-key"),),
     "sys": (
         Extension("access-analysis", {"update": [_READ_POLICIES, "list /auth/token/accessors"]}),
+        Extension("attention", {"read": ["read /sys/mounts", "read /sys/auth"]}),
         Extension("audit-search", {"update": [_READ_AUDIT]}),
         Extension("audit-verify", unmatched="it only checks lines that the caller already has"),
         Extension("cluster-ca", _MEMBERSHIP),

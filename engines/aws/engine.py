@@ -47,7 +47,7 @@ from holdfast.core.plugin.presentation import (
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.core.plugin.times import go_duration
-from holdfast.core.plugin.usage import combine_reports
+from holdfast.engines.aws.attention import CHECKS
 from holdfast.engines.aws.client import AwsClient, StsRequest
 from holdfast.engines.aws.records import (
     ASSUMED,
@@ -139,7 +139,7 @@ class AwsEngine:
         self._roles = Roles(ROLES, Role)
         self._root = RootKey(self._cloud, self._threads)
         self._static = StaticRoles(self._cloud, self._threads)
-        self.usage = combine_reports(self._static.usage, self._root.usage)
+        self.attention = (self._static.attention, *CHECKS)
 
     def paths(self) -> Sequence[PathSpec]:
         role = self._roles.captures

@@ -6,7 +6,7 @@ key for a short time and then deletes it using the new key. If a rotation is int
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
@@ -17,7 +17,6 @@ from holdfast.core.plugin.helpers.due_index import due_at, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
-from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.aws.client import AccessKey, AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, RootConfig
 from holdfast.proto.errors import FailedPrecondition
@@ -71,11 +70,6 @@ class RootKey:
             view.put(due_at(ctx.now.timestamp() + _PROPAGATION_S, CONFIG, ROOT), b"")
 
         return Response(data={}, act=SideEffect(do=do, record=record, forget=ended))
-
-    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
-        """Count a rotation whose previous or orphaned access key is not deleted yet."""
-        root = await find(view, _PATH, RootConfig)
-        yield Measure.FAILING_ROTATIONS, root is not None and bool(root.changing or root.retired)
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:  # noqa: ARG002
         """Delete the previous access key, and any key orphaned by an interrupted rotation."""

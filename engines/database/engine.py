@@ -41,6 +41,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -55,7 +56,6 @@ from holdfast.core.plugin.presentation import (
     unmasked,
 )
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
-from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.database import credentials, unused_details
 from holdfast.engines.database.binary import configs as binary_configs
 from holdfast.engines.database.binary.details import readable
@@ -341,7 +341,13 @@ class DatabaseEngine:
         self._configs = _Connections(self._connections)
         self._root = RootPassword(self._connections)
         self._static = StaticRoles(self._connections)
-        self.usage = combine_reports(self._static.usage, self._root.usage)
+        self.attention = (
+            self._static.attention,
+            self._root.attention,
+            check_trusted(
+                f"{CONFIG}/", Config, lambda config: config.tls_ca or str(config.settings.get("ca_cert", ""))
+            ),
+        )
 
     def paths(self) -> Sequence[PathSpec]:
         return (

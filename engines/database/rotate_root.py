@@ -18,7 +18,7 @@ class RootPassword:
         self._rotation = RootRotation(CONFIG, Config, self._set)
         self.run_step = self._rotation.run_step
         self.adopt = self._rotation.adopt
-        self.usage = self._rotation.usage
+        self.attention = self._rotation.attention()
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the password of a connection."""

@@ -39,6 +39,7 @@ from holdfast.core.plugin.presentation import ROTATION_FIELDS, UNCONFIRMED, Engi
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp.accounts import Accounts
+from holdfast.engines.gcp.attention import CHECKS
 from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
@@ -118,6 +119,7 @@ class GcpEngine:
         ),
         main_list="roleset",
     )
+    attention = CHECKS
     sole_routes = (
         "config",
         "config/rotate-root",

@@ -36,6 +36,7 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
@@ -145,6 +146,7 @@ class KubernetesEngine:
             *masked("service_account_token"),
         )
     )
+    attention = (check_trusted(CONFIG, Config, lambda config: config.kubernetes_ca_cert),)
     sole_routes = ("check", "config", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields = _IMPORTED_LEASE
 

@@ -20,12 +20,14 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
-from holdfast.core.plugin.diagnostics import Finding, stored_records
+from holdfast.core.plugin.attention import RecordCheck
+from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
+from holdfast.engines.kv.attention import inspect_rotation, inspect_secret
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
@@ -89,7 +91,6 @@ from holdfast.engines.kv.rotation.databases import Databases
 from holdfast.engines.kv.rotation.paths import ROTATION_PATHS
 from holdfast.engines.kv.rotation.random_password import RULES, random_password
 from holdfast.engines.kv.rotation.runner import rotate_due
-from holdfast.engines.kv.rotation.state import Rotation
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.snapshot_import import UNVERSIONED_IMPORT_PATH, VERSIONED_IMPORT_PATH
 from holdfast.engines.kv.unversioned import UnversionedEngine
@@ -112,6 +113,10 @@ class KvEngine:
     """
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
+    attention = (
+        RecordCheck("rotation/", inspect_rotation),
+        RecordCheck("meta/", inspect_secret, applies=lambda options: _version_of(options) != PLAIN),
+    )
     period_s = PERIOD_S
     work_folders = (DUE, PURGE)
 
@@ -144,11 +149,9 @@ class KvEngine:
         """Return the storage folder of the secrets, for case-insensitive lookups."""
         return ("meta",) if pattern.endswith("{path...}") else ()
 
-    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:
-        """Count the secrets, and the rotations whose last step failed."""
+    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
+        """Count the secrets."""
         yield Measure.SECRETS, await context.count("meta")
-        async for _, rotation in stored_records(view, "rotation", Rotation):
-            yield Measure.FAILING_ROTATIONS, rotation.tries > 0
 
     def check_options(self, options: Mapping[str, str]) -> None:
         """Raise InvalidArgument for unsupported mount options."""

@@ -37,6 +37,7 @@ from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.ldap import (
     updated_endpoint,
 )
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import (
@@ -50,7 +51,6 @@ from holdfast.core.plugin.presentation import (
 )
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
-from holdfast.core.plugin.usage import combine_reports
 from holdfast.engines.ldap import ldif
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.library import Libraries
@@ -127,7 +127,11 @@ class LdapEngine:
         self._root = RootRotation(CONFIG, Config, self._set_root)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)
-        self.usage = combine_reports(self._static.usage, self._root.usage)
+        self.attention = (
+            self._static.attention,
+            self._root.attention(CONFIG),
+            check_trusted(f"{CONFIG}/{ROOT}", Config, lambda config: config.certificate, CONFIG),
+        )
         self._libraries = Libraries(self._directory, self._threads)
 
     def paths(self) -> Sequence[PathSpec]:

@@ -40,6 +40,7 @@ from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki import tidy as tidying
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme import paths as acme
+from holdfast.engines.pki.attention import CHECKS
 from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issue_sign import ROLES
@@ -50,7 +51,6 @@ from holdfast.engines.pki.managed.store import FOLDER
 from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
 from holdfast.engines.pki.presentation import PRESENTATION
 from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
-from holdfast.engines.pki.usage import report_usage
 from holdfast.proto.errors import InvalidArgument
 
 _DEFAULT = Text("The id or name of the new default issuer.", refers_to=ISSUER_REFERENCE)
@@ -123,7 +123,7 @@ class PkiEngine:
         "tidy-cancel",
         "tidy-status",
     )
-    usage = staticmethod(report_usage)
+    attention = CHECKS
     period_s = 30.0
     work_folders = ("",)
     revokes_in_view = True

@@ -35,6 +35,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
+from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
@@ -127,6 +128,7 @@ class RabbitmqEngine:
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
     presentation = EnginePresentation(response_fields=(*unmasked("username"), *masked("password")))
+    attention = (check_trusted(CONNECTION, Connection, lambda stored: stored.certificate, "config/connection"),)
     sole_routes = ("config/connection", "config/lease", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields: Mapping[str, Field] = {"username": Text("The name of the dynamic user.", required=True)}
 

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from holdfast.core.plugin import Field, Operation, OperationSpec, PathSpec, StorageView
+from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
@@ -30,7 +31,7 @@ from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
-from holdfast.engines.transit.key_rotation import count_overdue, rotate_due
+from holdfast.engines.transit.key_rotation import inspect_key, rotate_due
 from holdfast.engines.transit.presentation import PRESENTATION
 from holdfast.engines.transit.store import KEYS
 
@@ -43,7 +44,7 @@ class TransitEngine:
     presentation = PRESENTATION
     period_s = 60.0
     work_folders = ("",)
-    usage = staticmethod(count_overdue)
+    attention = (RecordCheck(f"{KEYS}/", inspect_key),)
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()

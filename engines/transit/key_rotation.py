@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from datetime import timedelta
 
 import structlog
 
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject
 from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
+from holdfast.core.plugin.helpers.due_index import read_error
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.transit import hsm, store
 from holdfast.engines.transit.effects import ROTATE
 from holdfast.engines.transit.key_creation import KeyContext, generate_version, with_separate_cbc
@@ -21,9 +21,6 @@ from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
 
 ROTATIONS = 20
 """The maximum number of keys rotated in one periodic run."""
-
-OVERDUE = timedelta(minutes=10)
-"""The delay after which an automatic rotation counts as failing."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -61,6 +58,7 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
                     await rotate(context, view, name, key)
                 except FailedPrecondition as error:  # the key has reached its version limit
                     log.warning("transit_key_not_rotated", problem=error.reason)
+                    await _record_error(view, name, key, error.message)
                     continue
                 context.audit(ROTATE, {"name": name})
                 rotated += 1
@@ -69,10 +67,12 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
     for name, key in in_hsm:
         try:
             await hsm.rotate(module, planned, context, view, name, key)
-        except FailedPrecondition:
+        except FailedPrecondition as error:
+            await _record_error(view, name, key, error.message)
             continue
         except (Unavailable, Unimplemented) as error:
             log.warning("hsm_key_not_rotated", problem=error.reason)
+            await _record_error(view, name, key, error.message)
             return False
         if (current := await store.find(view, name)) is not None and current.latest != key.latest:
             context.audit(ROTATE, {"name": name})
@@ -80,11 +80,28 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
     return await destroy_leftover(module, context, view)
 
 
-async def count_overdue(context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:
-    """Count the keys whose automatic rotation is overdue, for example because the HSM is unavailable."""
-    deadline = context.now - OVERDUE
-    hours = [int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000)]
-    for hour in (hour for hour in hours if hour <= store.hour_of(deadline)):
-        async for name in scan(view, f"{store.DUE}/{hour}"):
-            if (key := await store.find(view, name)) is not None and key.rotates_at is not None:
-                yield Measure.FAILING_ROTATIONS, key.rotates_at <= deadline
+async def _record_error(view: StorageView, name: str, key: Key, error: str) -> None:
+    """Store the error in the key's index entry, which a successful rotation removes."""
+    if await read_error(view, _index_entry(name, key)) != error:
+        view.put(_index_entry(name, key), error.encode())
+
+
+def _index_entry(name: str, key: Key) -> str:
+    assert key.rotates_at is not None
+    return f"{store.DUE}/{store.hour_of(key.rotates_at)}/{name}"
+
+
+async def inspect_key(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
+    """Report an overdue rotation, and the expiry of a latest version that no rotation will replace in time."""
+    if (key := await store.find(view, name)) is None:
+        return
+    subject = Subject.listed(Kind.KEY, f"keys/{name}")
+    items = []
+    if key.rotates_at is not None and key.rotates_at <= context.now:
+        items += context.check_rotation(subject, key.rotates_at, await read_error(view, _index_entry(name, key)))
+    attributes = key.versions[key.latest].attributes
+    expires = attributes.expires if attributes is not None and attributes.enabled else None
+    if expires is not None and (items or key.rotates_at is None or key.rotates_at >= expires):
+        items += context.check_expiry(subject, expires)
+    for item in items:
+        yield item

@@ -216,7 +216,18 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "Rotations are failing. See the log events that end in rotation_failed, renewal_failed or not_rotated."
+          summary: "Rotations are failing or overdue. Run holdfast operator attention."
+      - alert: HoldfastCredentialsExpiring
+        expr: sum by (job, kind) (holdfast_attention_items{reason=~"expiring|expired", kind!~"issuer|certificate"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A {{ $labels.kind }} has expired or expires within 30 days. Run holdfast operator attention."
+      - alert: HoldfastRevocationsFailing
+        expr: max by (job, kind) (holdfast_attention_items{reason="not_revoked"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Revocations are failing, so credentials may still work. Run holdfast operator attention."
       - alert: HoldfastLeasesNotRevoked
         expr: max by (job) (holdfast_lease_revocation_overdue_seconds > 600 or holdfast_leases_irrevocable > 0)
         for: 5m

@@ -171,3 +171,13 @@ tests:
           - {labels: '{alertname="HoldfastRotationsFailing"}', value: 1}
           - {labels: '{alertname="HoldfastSnapshotsFailing"}', value: 1}
           - {labels: '{alertname="HoldfastUsageGaugesIncomplete"}', value: 1}
+
+  - name: a key nears its expiry until it is rotated; the deletion of a cloud account keeps failing
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_attention_items{job="h", kind="key", reason="expiring"}', values: "0x9 1x9 0x20"}
+      - {series: 'holdfast_attention_items{job="h", kind="external_account", reason="not_revoked"}', values: "0x9 1x30"}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="HoldfastCredentialsExpiring"}', value: 1}]}
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastRevocationsFailing"}', value: 1}]}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import product
 
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
@@ -10,6 +11,7 @@ from prometheus_client.registry import Collector
 from holdfast.cluster.raft.autopilot import AutopilotState
 from holdfast.core.background.usage import Usage
 from holdfast.core.mounts.table import Kind
+from holdfast.core.plugin import attention
 from holdfast.core.plugin.usage import Measure
 from holdfast.proto.errors import Fatal, Unavailable
 
@@ -45,7 +47,7 @@ class UsageCollector(Collector):
             ),
             (
                 "rotations_failing",
-                "secrets, credentials, keys and certificates whose rotation or renewal has failed or is unfinished.",
+                "secrets, credentials, keys and certificates whose rotation or renewal has failed or is overdue.",
                 totals[Measure.FAILING_ROTATIONS],
             ),
             ("usage_incomplete_mounts", "mounts that the last usage survey failed to count.", usage.incomplete_mounts),
@@ -60,6 +62,14 @@ class UsageCollector(Collector):
         for kind in Kind:
             mounts.add_metric([kind.value], usage.mounts.get(kind, 0))
         yield mounts
+        items = GaugeMetricFamily(
+            "holdfast_attention_items",
+            "On the leader: what `holdfast operator attention` lists, in all namespaces.",
+            labels=["kind", "reason"],
+        )
+        for labels in product(attention.Kind, attention.Reason):
+            items.add_metric(labels, usage.attention_items.get(labels, 0))
+        yield items
 
 
 class AutopilotCollector(Collector):

@@ -111,6 +111,7 @@ deployment:
   Helm chart: integration/packaging/test_helm_chart.py::test_install_upgrade_scale_and_lose_a_volume
   metrics: integration/gateways/test_public_metrics.py
   readiness: integration/server/test_readiness.py
+  attention: integration/core/test_attention_command.py
   diagnose: integration/server/test_diagnose.py
   fault drills: integration/chaos/test_operator_drill.py::test_rehearsal_follows_runbook
   chaos harness: integration/chaos/test_chaos_smoke.py::test_smoke

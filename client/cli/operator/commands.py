@@ -35,6 +35,7 @@ def operator() -> None:
 
 operator.add_later(
     {
+        "attention": "holdfast.client.cli.operator.attention:attention",
         "capacity": "holdfast.client.cli.operator.capacity:capacity",
         "diagnose": "holdfast.client.cli.operator.diagnose:diagnose",
         "upgrade-check": "holdfast.client.cli.operator.upgrade_check:upgrade_check",

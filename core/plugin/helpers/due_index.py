@@ -1,6 +1,6 @@
 """A time index for periodic tasks, so that they need not scan all records.
 
-due/<slot>/<folder>:<name>   schedules <folder>/<name> in a 10-second slot
+due/<slot>/<folder>:<name>   schedules <folder>/<name> in a 10-second slot; a retry holds the last error
 """
 
 from __future__ import annotations
@@ -89,7 +89,27 @@ async def succeeds(
         if isinstance(error, Fatal):
             raise
         cause = error.error if isinstance(error, NothingDone) else error
-        view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), b"")
+        view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), cause.message.encode())
         log.warning(failure, problem=cause.reason, again_s=AGAIN_S)
         return False
     return True
+
+
+async def read_error(view: StorageView, path: str) -> str:
+    """Return the last error that an index entry holds, or ""."""
+    return (await view.get(path) or b"").decode(errors="replace")
+
+
+async def find_last_error(view: StorageView, now: float, folder: str, name: str) -> str:
+    """Return the error after which `succeeds` rescheduled a record, or ""."""
+    for slot in reversed(await due_slots(view, now + AGAIN_S + SLOT_S)):
+        if error := await read_error(view, due_at(slot * SLOT_S, folder, name)):
+            return error
+    return ""
+
+
+async def read_failure(view: StorageView, entry: str, folder: str) -> tuple[str, str] | None:
+    """Return the record's name and last error if an entry, relative to the index, retries a record of a folder."""
+    scheduled_folder, _, name = entry.partition("/")[2].partition(":")
+    error = await read_error(view, f"{DUE}/{entry}") if scheduled_folder == folder else ""
+    return (name, error) if error else None

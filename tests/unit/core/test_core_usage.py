@@ -21,7 +21,6 @@ from holdfast.engines.aws.records import StaticRole as AwsRole
 from holdfast.engines.database.engine import DatabaseEngine
 from holdfast.engines.database.records import Config as DatabaseRoot
 from holdfast.engines.kv.engine import KvEngine
-from holdfast.engines.kv.rotation.state import Rotation
 from holdfast.engines.ldap.engine import LdapEngine
 from holdfast.engines.ldap.records import Config as LdapRoot
 from holdfast.engines.pki.engine import PkiEngine
@@ -134,15 +133,16 @@ async def test_failing_rotations_are_counted() -> None:
     rig = Rig(AwsEngine())
     node = await rig.node.bootstrap()
     await node.ask("update", "sys/mounts/aws", {"type": "aws"})
-    for tries in (0, 1, 5):
-        txn, view = await rig.open_mount("secret/")
-        records.save(view, f"rotation/{tries}", Rotation(path="a", known_as="a", rotator="default", tries=tries))
-        await rig.commit(txn)
-        txn, view = await rig.open_mount("aws/")
-        records.save(view, f"static-roles/{tries}", AwsRole(username="amy", tries=tries))
-        await rig.commit(txn)
-    reported = (await rig.usage()).reported
-    assert [reported[Measure.FAILING_ROTATIONS, engine] for engine in ("kv", "aws")] == [2, 2]
+    await node.ask("update", "secret/rotators/default", {"type": "password"})
+    await node.ask("update", "secret/data/a", {"data": {"key": "value"}})
+    await node.ask("update", "secret/rotation/a")
+    txn, view = await rig.open_mount("aws/")
+    for name, problem in (("healthy", ""), ("failing", "no such user")):
+        records.save(view, f"static-roles/{name}", AwsRole(username="amy", due=node.time + DAY_S, problem=problem))
+    await rig.commit(txn)
+    usage = await rig.usage()
+    assert [usage.reported[Measure.FAILING_ROTATIONS, engine] for engine in ("kv", "aws")] == [1, 1]
+    assert usage.attention_items == {("secret", "not_rotated"): 1, ("static_role", "not_rotated"): 1}
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ async def test_an_unreadable_mount_does_not_hide_the_others() -> None:
     assert (usage.incomplete_mounts, usage.reported[Measure.SECRETS, "kv"]) == (2, 1)
 
 
-async def test_secrets_are_counted_in_short_steps_without_decryption(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_secrets_are_counted_in_short_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     rig = Rig()
     node = await rig.node.bootstrap()
     txn, view = await rig.open_mount("secret/")

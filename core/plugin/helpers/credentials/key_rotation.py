@@ -11,12 +11,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Generic, TypeVar
 
 import msgspec
 import structlog
 
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
@@ -52,6 +53,8 @@ class _Retired(msgspec.Struct, frozen=True, kw_only=True):
     key_id: str
     successor: str
     due: float
+    problem: str = ""
+    """The last error. It is only displayed, so older releases may ignore it."""
 
 
 @dataclass(frozen=True)
@@ -76,6 +79,15 @@ class KeyRotation(Generic[C]):
         """Return the API path."""
         operation = OperationSpec(self._rotate, "Replace the auth method's own key. The new one is never returned.")
         return PathSpec(pattern, {Operation.UPDATE: operation}, "Rotate the auth method's own key.")
+
+    def attention(self) -> RecordCheck:
+        """Return the check for a previous key that should have been deleted."""
+
+        def inspect(context: AttentionContext, _name: str, retired: _Retired) -> list[Item]:
+            subject = Subject.singleton(Kind.ROOT_CREDENTIAL, self.path)
+            return context.check_rotation(subject, datetime.fromtimestamp(retired.due, UTC), retired.problem)
+
+        return check_records(_PATH, _Retired, inspect)
 
     async def _rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         config, retired = await find(view, self.path, self.kind), await find(view, _PATH, _Retired)
@@ -114,6 +126,9 @@ class KeyRotation(Generic[C]):
         except Fatal:
             raise
         except (HoldfastError, NothingDone) as error:
-            log.warning("root_rotation_failed", problem=str(error.error if isinstance(error, NothingDone) else error))
+            problem = str(error.error if isinstance(error, NothingDone) else error)
+            log.warning("root_rotation_failed", problem=problem)
+            if problem != retired.problem:
+                save(view, _PATH, msgspec.structs.replace(retired, problem=problem))
         else:
             view.delete(_PATH)

@@ -13,11 +13,11 @@ from typing import Any, Generic, Protocol, Self, TypeVar
 import msgspec
 import structlog
 
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.contract import HandlerContext, StorageView
-from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.helpers.credentials import schedule
-from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, succeeds
+from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import (
@@ -28,7 +28,6 @@ from holdfast.core.plugin.side_effects import (
     NothingDone,
     SideEffectContext,
 )
-from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.request import Response, SideEffect
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
 
@@ -252,10 +251,18 @@ class RootRotation(Generic[R]):
         if config.next_password:
             view.put(due_at(now, self.folder, name), b"")
 
-    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
-        """Count the root credentials whose rotation has not finished. It is retried until it succeeds."""
-        async for _, config in stored_records(view, self.folder, self.kind):
-            yield Measure.FAILING_ROTATIONS, bool(config.next_password)
+    def attention(self, api_path: str = "") -> RecordCheck:
+        """Return the check for unfinished rotations. api_path: that of a mount's only root credentials."""
+
+        async def inspect(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
+            path = f"{self.folder}/{name}"
+            config = await find(view, path, self.kind)
+            if config is not None and config.next_password:
+                subject = (Subject.singleton if api_path else Subject.listed)(Kind.ROOT_CREDENTIAL, api_path or path)
+                error = await find_last_error(view, context.now.timestamp(), self.folder, name)
+                yield Item(subject, Reason.NOT_ROTATED, last_error=error, detail="the rotation is unfinished")
+
+        return RecordCheck(f"{self.folder}/", inspect)
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Finish an interrupted rotation."""

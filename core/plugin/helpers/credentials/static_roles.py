@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import AsyncIterator, Mapping
-from datetime import datetime
+from collections.abc import Mapping
+from datetime import UTC, datetime
 from typing import Any, Generic, TypeVar
 
 import msgspec
 
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, PathSpec, StorageView
-from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import schedule
@@ -19,7 +19,6 @@ from holdfast.core.plugin.helpers.credentials.rotation import Rotation
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline
-from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.request import Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -46,11 +45,13 @@ class StaticRoles(Folder[R], Generic[R, S]):
         super().__init__(path, kind, "static role", name, tree=tree)
         self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt, self._destination)
         self.run_step = self._rotation.run_step
+        self.attention = check_records(f"{path}/", kind, self._inspect)
 
-    async def usage(self, context: UsageContext, view: StorageView) -> AsyncIterator[tuple[Measure, int]]:  # noqa: ARG002
-        """Count the roles whose last scheduled rotation failed."""
-        async for _, role in stored_records(view, self._rotation.folder, self._rotation.kind):
-            yield Measure.FAILING_ROTATIONS, role.tries > 0
+    def _inspect(self, context: AttentionContext, name: str, role: R) -> list[Item]:
+        """Report a rotation that has failed or is late. One that missed its window is late until the next succeeds."""
+        due = min(role.due, schedule.change_at(role, role.rotated)) if role.rotated else role.due
+        subject = Subject.listed(Kind.STATIC_ROLE, f"{self.path}/{name}")
+        return context.check_rotation(subject, datetime.fromtimestamp(due, UTC), role.problem)
 
     @abstractmethod
     async def _system(self, view: StorageView, role: R) -> S: ...

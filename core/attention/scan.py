@@ -1,0 +1,104 @@
+"""Runs the attention checks of a mount or of the leases, for both the report and the gauges."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
+
+from holdfast.core.leases import store
+from holdfast.core.mounts import table
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import Engine, Operation, StorageView
+from holdfast.core.plugin.attention import GRACE, AttentionContext, Item, Kind, Reason, RecordCheck, Subject
+from holdfast.core.plugin.bad_records import BadRecord, isolated
+from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.walking import scan_tree
+from holdfast.proto.errors import Fatal, Unavailable
+from holdfast.storage.transaction import Transaction
+
+_WHOLE_MOUNT = Subject(Kind.MOUNT, "", (Operation.LIST, ""))
+
+
+@dataclass(frozen=True)
+class Scan:
+    """One check of one mount."""
+
+    check: RecordCheck
+    context: AttentionContext
+    storage_prefix: str
+    base: str
+    """The path that the items' paths are relative to, from the root namespace."""
+    number: int
+    """Distinguishes the scans of one `base`."""
+
+    async def run(self, txn: Transaction, after: str = "") -> AsyncGenerator[tuple[str, list[Item]], None]:
+        """Yield the name and the items of each record that follows `after`."""
+        view = txn.view(self.storage_prefix)
+        if self.check.path.endswith("/"):
+            async for name in scan_tree(view, self.check.path, after):
+                yield name, await self._inspect(txn, view, name)
+        else:
+            yield "", await self._inspect(txn, view, "")
+
+    async def _inspect(self, txn: Transaction, view: StorageView, name: str) -> list[Item]:
+        """Check one record. A failure becomes an item, so that it hides neither itself nor the other records."""
+        mark = txn.read_mark()
+        problem = "a record cannot be read: run `holdfast operator diagnose`"
+        try:
+            async with isolated(txn):
+                return [item async for item in self.check.inspect(self.context, view, name)]
+        except BadRecord:
+            pass
+        except (Unavailable, Fatal):
+            raise
+        except Exception as error:  # noqa: BLE001  (a plugin may raise anything, and its message may contain secrets)
+            problem = f"the plugin's check raised {type(error).__name__}"
+        finally:
+            txn.discard_reads(mark)  # the transaction would retain every record
+        return [Item(_WHOLE_MOUNT, Reason.UNCHECKED, last_error=problem)]
+
+
+class MountChecks:
+    """The checks that the plugins declare."""
+
+    def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine]) -> None:
+        self._checks = {
+            (kind, name): hooks.attention
+            for kind, plugins in ((table.Kind.SECRET, engines), (table.Kind.AUTH, methods))
+            for name, hooks in hooks_by_type(plugins).items()
+        }
+
+    def scans(self, system: AttentionContext, scope: Scope, path: str, mount: table.Mount) -> Sequence[Scan]:
+        """Return the scans of a mount. system: has the system's TTLs."""
+        context = AttentionContext(
+            system.now,
+            default_ttl_s=mount.config.default_lease_ttl_s or system.default_ttl_s,
+            max_ttl_s=mount.config.max_lease_ttl_s or system.max_ttl_s,
+        )
+        return [
+            Scan(check, context, mount.records(scope), scope.path + path, number)
+            for number, check in enumerate(self._checks.get((mount.kind, mount.type), ()))
+            if check.applies(mount.options)
+        ]
+
+
+def lease_scans(txn: Transaction, now: datetime) -> Sequence[Scan]:
+    """Return the scans for the overdue revocations of all namespaces."""
+    checks = [RecordCheck(index, partial(_inspect_lease, txn, index)) for index in ("irrevocable/", "revoke/")]
+    return [Scan(check, AttentionContext(now), store.LEASES_PREFIX, "", number) for number, check in enumerate(checks)]
+
+
+async def _inspect_lease(
+    txn: Transaction, index: str, context: AttentionContext, view: StorageView, name: str
+) -> AsyncIterator[Item]:
+    lease_id = await store.read_index(view, index + name)
+    lease = None if lease_id is None else await store.load(view, lease_id)
+    if lease is None or not (lease.tries or lease.due <= context.now - GRACE):
+        return
+    folder = (await stored_namespaces(txn)).locate("", lease.id.rpartition("/")[0])
+    subject = Subject(Kind.LEASE, lease.id, (Operation.LIST, f"{folder.scope.path}sys/leases/lookup/{folder.path}/"))
+    due = lease.expires if lease.expires <= context.now else None  # the time of an early revocation is not stored
+    yield Item(subject, Reason.NOT_REVOKED, due, lease.problem)

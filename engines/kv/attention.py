@@ -1,0 +1,52 @@
+"""Reports secrets whose rotation is overdue, or whose current version is near its expiry or scheduled deletion."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from datetime import UTC, datetime
+
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject
+from holdfast.core.plugin.records import find
+from holdfast.engines.kv.records import decode_secret
+from holdfast.engines.kv.rotation.state import FOLDER, Rotation, load_rotation
+
+
+async def inspect_rotation(context: AttentionContext, view: StorageView, secret_id: str) -> AsyncIterator[Item]:
+    """Report a rotation that has failed or is late, unless its secret is deleted."""
+    rotation = await find(view, f"{FOLDER}/{secret_id}", Rotation)
+    if rotation is None:
+        return
+    for item in context.check_rotation(_subject(rotation.path), _due(rotation), rotation.problem):
+        secret = decode_secret(await view.get(f"meta/{rotation.path}"))
+        if secret is not None and secret.id == secret_id and secret.deleted is None:
+            yield item
+
+
+async def inspect_secret(context: AttentionContext, view: StorageView, path: str) -> AsyncIterator[Item]:
+    """Report the end of the current version, unless a rotation will replace it in time."""
+    secret = decode_secret(await view.get(f"meta/{path}"))
+    if secret is None or secret.deleted is not None:
+        return
+    version = secret.version(0)
+    if version is None or version.attributes.disabled or not version.readable(context.now):
+        return
+    items = context.check_expiry(_subject(path), version.attributes.expires)
+    # A short-lived version would otherwise be reported as soon as it is written.
+    if version.deletion and version.deletion - context.now <= (version.deletion - version.created) / 3:
+        items += context.check_expiry(_subject(path), version.deletion, "delete_version_after deletes its value")
+    for item in items:
+        rotation = await load_rotation(view, secret)
+        rotates_at = None if rotation is None or rotation.tries else _due(rotation)
+        if not (rotates_at and item.due and context.now < rotates_at < item.due):
+            yield item
+
+
+def _subject(path: str) -> Subject:
+    return Subject.listed(Kind.SECRET, f"metadata/{path}")
+
+
+def _due(rotation: Rotation) -> datetime | None:
+    """Return when the rotation or its next step is due. A missed window remains due."""
+    times = [time for time in (rotation.next(now=0), rotation.due) if time]
+    return datetime.fromtimestamp(min(times), UTC) if times else None
