@@ -35,12 +35,12 @@ def check(schedule: str) -> None:
 
 
 def change_at(role: Timed, now: float) -> float:
-    """Return the Unix time of the next rotation. After a missed window, it is the start of the next window."""
+    """Return the Unix time of the next rotation. After a missed window, it is the start of the open or next one."""
     if role.rotation_period:
         return role.rotated + role.rotation_period
     next_time = _next(role.rotation_schedule, role.rotated)
     if role.rotation_window and next_time + role.rotation_window < now:
-        return _next(role.rotation_schedule, now)
+        return _next(role.rotation_schedule, now - role.rotation_window)
     return next_time
 
 

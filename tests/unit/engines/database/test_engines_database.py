@@ -91,6 +91,7 @@ def test_schedules_are_cron_in_utc_with_a_window() -> None:
     assert schedule.change_at(role, WEDNESDAY.timestamp()) == saturday
     assert schedule.change_at(role, saturday + 3600) == saturday
     assert schedule.change_at(role, saturday + 3601) == saturday + 7 * 86_400
+    assert schedule.change_at(role, saturday + 7 * 86_400 + 10) == saturday + 7 * 86_400, "due in the next window"
     for wrong in ("nonsense", "0 0 * *", "0 0 30 2 *", "99 * * * *"):
         with pytest.raises(InvalidArgument, match="five-field"):
             schedule.check(wrong)
