@@ -260,9 +260,12 @@ async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
         changed, destroyed = secret.with_destroyed(numbers)
         store(ctx, view, secret, changed)
         drop(view, secret, destroyed)
-        if destroyed:
-            written = max(secret.versions[number].created for number in destroyed)
-            await record_erasure(view, ctx.fields["path"], written, ctx.now)
+        pruned = [number for number in numbers if 0 < number < secret.newest and number not in secret.versions]
+        written = [secret.versions[number].created for number in destroyed]
+        if pruned:  # snapshots may still have them
+            written.append(secret.written_by(max(pruned)))
+        if written:
+            await record_erasure(view, ctx.fields["path"], max(written), ctx.now)
     return _EMPTY_RESPONSE
 
 

@@ -131,6 +131,11 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         """Return when the most recent version was written, or when the secret was created if it has no version."""
         return max((version.created for version in self.versions.values()), default=self.created)
 
+    def written_by(self, pruned: int) -> datetime:
+        """Return the latest time at which a pruned version can have been written: just before the next retained one."""
+        later = [version.created for number, version in self.versions.items() if number > pruned]
+        return min(later) - timedelta.resolution if later else self.updated
+
     def labels(self) -> dict[str, int]:
         """Map each stage label to its version number."""
         return labels_of(self.stages, self.newest, self.versions)

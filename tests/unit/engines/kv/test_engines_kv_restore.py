@@ -184,6 +184,20 @@ async def test_a_future_time_is_rejected() -> None:
 # Snapshots
 
 
+@pytest.mark.parametrize(("destroyed", "expected"), [(1, ["DESTROYED", "write"]), (9, ["write", "write"])])
+async def test_destroying_a_pruned_version_counts_for_no_later_one(destroyed: int, expected: list[str]) -> None:
+    rig = await KvNode().bootstrap()
+    await rig.write("secret/config", {"max_versions": 1})
+    moments = []
+    for value in ("leaked", "replacement"):
+        await rig.put("secret/a", value)
+        moments.append((rig.now(), rig.snapshot()))
+    await rig.write("secret/destroy/a", {"versions": [destroyed]})
+    await rig.put("secret/a", "mistake")
+    results = [await outcomes(rig, "secret/a", at, snapshot=snapshot, prune=True) for at, snapshot in moments]
+    assert [result["a"] for result in results] == expected
+
+
 async def test_a_pruned_version_comes_from_a_snapshot_with_sudo() -> None:
     rig = await KvNode().bootstrap()
     await rig.write("secret/config", {"max_versions": 2})
