@@ -20,6 +20,7 @@ from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.issuance import (
     FORMAT,
     VALIDITY_FIELDS,
+    check_unexpired,
     effective_signature_bits,
     expand_urls,
     format_certificate,
@@ -230,6 +231,8 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     elif not_after > issuer_not_after:
         not_after = issuer_not_after
         warnings.append("the certificate's validity was shortened so that it expires with its issuer")
+    if not_after == issuer_not_after:
+        check_unexpired(issuer, ctx.now)
     subject = ca_subject.from_request({**data, "common_name": data["common_name"] or names.csr_common_name(request)})
     if not (subject.common_name or subject.organization or data["use_csr_values"]):
         raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")

@@ -52,14 +52,19 @@ async def sign_and_store(
     role: Role,
     plan: CertificateTemplate,
     private: keys.PrivateKey | None = None,
+    *,
+    instead_of_err: str = "err",
 ) -> Response:
     """Sign a certificate that the role has allowed, store it unless no_store is set, and build the response.
 
     private: the generated private key to return, if any.
+    instead_of_err: the leaf_not_after_behavior that applies if the issuer's is "err".
     """
     issuer_id, issuer = await records.resolve_issuer(
         view, ctx.fields.get("issuer") or role.issuer_ref, "issuing-certificates"
     )
+    if issuer.beyond == "err":
+        issuer = msgspec.structs.replace(issuer, beyond=instead_of_err)
     warnings: list[str] = []
     not_after = expiry(ctx, issuer, role, warnings)
     flags = [role.server_flag, role.client_flag, role.code_signing_flag, role.email_protection_flag]
@@ -131,7 +136,15 @@ def expiry(ctx: HandlerContext, issuer: Issuer, role: Role, warnings: list[str])
         expires = now + min(ttl or role.ttl or ctx.lease_ttl_s or ctx.longest_ttl_s, max_ttl)
     if expires <= now:
         raise InvalidArgument("not_after is in the past", field="not_after")
+    if issuer.beyond == "truncate":
+        check_unexpired(issuer, ctx.now)
     return limit_to_issuer_expiry(issuer, expires)
+
+
+def check_unexpired(issuer: Issuer, now: datetime) -> None:
+    """Raise InvalidArgument if a certificate that is shortened to its issuer's validity would never be valid."""
+    if parse_ca(issuer.certificate).not_after <= now.timestamp():
+        raise InvalidArgument("the issuer has expired: renew it, or use another issuer", field="issuer_ref")
 
 
 def limit_to_issuer_expiry(issuer: Issuer, not_after: int) -> int:

@@ -26,6 +26,8 @@ Revocation also ends sessions. | Security: a display name cannot inject SQL, and
 | Security: users can choose some of their names. |
 | [KV](../secrets-engines/kv.md#differences-from-vault) | A secret retains at most 10,000 versions. \
 | Necessity: its metadata is one record. |
+| [PKI](../secrets-engines/pki.md) | An expired issuer with `leaf_not_after_behavior=truncate` rejects requests. \
+| Necessity: the certificate would never be valid. |
 | [AWS login](../auth-methods/aws.md#differences-from-vault) | A denied role tag never expires. \
 | Security: the tag itself stays valid. |
 | [Kubernetes login](../auth-methods/jwt.md), [Terraform](vault-api.md#terraform) | The pod's token and stored \

@@ -1,4 +1,4 @@
-"""ACME authorizations and challenges, by which a client proves control of a host over HTTP or DNS.
+"""ACME authorizations and challenges, by which a client proves control of a host over HTTP, TLS or DNS.
 
 One write marks a challenge as processing. The leader then validates it, and a second write records the result. If the
 node crashes in between, the engine's periodic task finds the marker and repeats the validation.

@@ -12,7 +12,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin import Caller, StorageView
+from holdfast.core.plugin import Caller, FeatureLevel, StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuance as signing
@@ -38,6 +38,7 @@ _HOST_MAX, _LABEL_MAX = 253, 63
 """The maximum lengths of a DNS name and of a label."""
 
 _BY_HTTP, _BY_DNS = ("http-01",), ("dns-01",)
+_BY_TLS = ("tls-alpn-01",)
 
 _PEM_CHAIN = "application/pem-certificate-chain"
 
@@ -57,9 +58,11 @@ async def new_order(request: AcmeRequest) -> AcmeResponse:
     not_after = _validate_not_after(request, payload.get("notAfter"))
     accounts.record_account_use(request)
     expires, authorizations = request.now + ORDER_TTL_S, []
+    # An older release would validate it as http-01.
+    by_tls = _BY_TLS if await request.view.feature_level() >= FeatureLevel.V0_5 else ()
     for kind, value in identifiers:
         wildcard = value.startswith("*.")
-        challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS)
+        challenges = _BY_DNS if wildcard else _BY_HTTP if kind == "ip" else (*_BY_HTTP, *_BY_DNS, *by_tls)
         authorization = Authorization(
             account=request.account_id,
             kind=kind,
@@ -128,7 +131,8 @@ async def finalize(asked: AcmeRequest) -> AcmeResponse:
     )
     ctx = msgspec.structs.replace(asked.ctx, data={"not_after": order.not_after})
     try:
-        issued = (await signing.sign_and_store(ctx, asked.view, role, plan)).data or {}
+        # Most ACME clients cannot ask for a shorter TTL.
+        issued = (await signing.sign_and_store(ctx, asked.view, role, plan, instead_of_err="truncate")).data or {}
     except (InvalidArgument, FailedPrecondition, NotFound) as error:  # a fault of the issuer or role, not the client
         raise Problem("serverInternal", error.message) from None
     if not role.no_store:

@@ -80,7 +80,7 @@ _CAPTURES = {
     "account": "The ACME account's id.",
     "order": "The ACME order's id.",
     "authorization": "The ACME authorization's id.",
-    "challenge": "http-01 or dns-01.",
+    "challenge": "http-01, dns-01 or tls-alpn-01.",
     "binding": "The id of the EAB key.",
 }
 _DIRECTORIES = ("acme", "roles/{role}/acme", "issuer/{issuer}/acme", "issuer/{issuer}/roles/{role}/acme")

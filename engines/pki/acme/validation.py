@@ -11,7 +11,7 @@ import hashlib
 import ipaddress
 import socket
 import urllib.parse
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
 from typing import Any
@@ -20,7 +20,7 @@ from holdfast.common import http
 from holdfast.common.proxy import IpAddress, is_local, unmapped
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.engines.pki.acme import jws
+from holdfast.engines.pki.acme import jws, tls_alpn
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.proto.errors import Overloaded
 
@@ -52,7 +52,7 @@ class Challenge:
 
 async def check(challenge: Challenge) -> None:
     """Raise Problem unless the challenge is fulfilled."""
-    await (_dns_01 if challenge.kind == "dns-01" else _http_01)(challenge)
+    await {"dns-01": _dns_01, "http-01": _http_01, "tls-alpn-01": _tls_alpn_01}[challenge.kind](challenge)
 
 
 def is_address_allowed(address: IpAddress, allowed: Sequence[str]) -> bool:
@@ -73,6 +73,20 @@ async def _dns_01(challenge: Challenge) -> None:
 
 
 async def _http_01(challenge: Challenge) -> None:
+    text = await _ask_host(challenge, HTTP_PORT, lambda address: _fetch(challenge, address))
+    if text.rstrip() != challenge.answer.encode():
+        raise Problem("incorrectResponse", "the host's response is not the key authorization of this challenge")
+
+
+async def _tls_alpn_01(challenge: Challenge) -> None:
+    certificate = await _ask_host(
+        challenge, HTTPS_PORT, lambda address: tls_alpn.fetch_certificate(address, HTTPS_PORT, challenge.host)
+    )
+    tls_alpn.check_certificate(certificate, challenge.host, challenge.answer)
+
+
+async def _ask_host(challenge: Challenge, port: int, fetch: Callable[[str], Awaitable[bytes]]) -> bytes:
+    """Return the response of the first of the host's allowed addresses that responds."""
     addresses = [
         candidate for candidate in await _addresses(challenge) if is_address_allowed(candidate, challenge.allowed)
     ]
@@ -84,13 +98,9 @@ async def _http_01(challenge: Challenge) -> None:
     for address in addresses[:_ADDRESSES_MAX]:
         try:
             async with asyncio.timeout(STEP_S):
-                text = await _fetch(challenge, str(address))
-        except (http.HttpError, TimeoutError) as error:
-            failure = Problem("connection", f"the host does not respond on port 80 ({http.translate(error)})")
-            continue
-        if text.rstrip() != challenge.answer.encode():
-            raise Problem("incorrectResponse", "the host's response is not the key authorization of this challenge")
-        return
+                return await fetch(str(address))
+        except (http.HttpError, OSError) as error:
+            failure = Problem("connection", f"the host does not respond on port {port} ({http.translate(error)})")
     raise failure
 
 

@@ -13,12 +13,14 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_der_priv
 from support.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
 from support.client_count import CountingNode
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.node.pki import pki, work
 
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.engines.pki.acme.validation import Challenge
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.storage.feature_level import FeatureLevel
 
 WEB = {"allowed_domains": "example.com", "allow_subdomains": True, "key_type": "ec"}
 
@@ -442,3 +444,44 @@ async def test_an_operator_can_inspect_revoke_and_reinstate_an_account() -> None
     await made.ask("update", "pki/tidy", {"tidy_acme": True})
     await work(made)
     assert (await made.ask("read", path))["status"] == "revoked", "tidy retains a revoked account"
+
+
+async def node_near_issuer_expiry(remaining_s: int, behavior: str) -> CoreNode:
+    aged = await node()
+    issuer = await aged.ask("patch", "pki/issuer/default", {"leaf_not_after_behavior": behavior})
+    expires = x509.load_pem_x509_certificate(issuer["certificate"].encode()).not_valid_after_utc
+    aged.time = expires.timestamp() - remaining_s
+    return aged
+
+
+async def test_certificate_is_shortened_to_the_validity_of_its_issuer() -> None:
+    client = await AcmeClient(await node_near_issuer_expiry(3600, "err"), "roles/r/acme").register()
+    leaf, root = x509.load_pem_x509_certificates((await client.certificate("www.example.com")).encode())
+    assert leaf.not_valid_after_utc == root.not_valid_after_utc
+
+
+@pytest.mark.parametrize(("remaining_s", "behavior"), [(3600, "always_enforce_err"), (0, "err")])
+async def test_strict_or_expired_issuer_fails_the_order(remaining_s: int, behavior: str) -> None:
+    client = await AcmeClient(await node_near_issuer_expiry(remaining_s, behavior), "roles/r/acme").register()
+    with pytest.raises(AcmeProblem, match="serverInternal"):
+        await client.certificate("www.example.com")
+
+
+async def test_expired_issuer_truncates_no_leaf_or_intermediate() -> None:
+    aged = await node_near_issuer_expiry(0, "truncate")
+    name = {"common_name": "a.example.com"}
+    csr = (await aged.ask("update", "pki/intermediate/generate/internal", {**name, "key_type": "ec"}))["csr"]
+    for path, data in (("issue/r", name), ("root/sign-intermediate", {"csr": csr})):
+        with pytest.raises(InvalidArgument, match="issuer has expired"):
+            await aged.ask("update", f"pki/{path}", data)
+
+
+@pytest.mark.parametrize("level", [FeatureLevel.V0_4, FeatureLevel.V0_5])
+async def test_tls_alpn_is_offered_from_feature_level_4(level: FeatureLevel) -> None:
+    await set_level(server := await node(), level)
+    client = await AcmeClient(server, "roles/r/acme").register()
+    for host, is_offered in (("www.example.com", level is FeatureLevel.V0_5), ("*.example.com", False)):
+        [authorization] = (await client.order(host))["authorizations"]
+        assert (
+            "tls-alpn-01" in [each["type"] for each in (await client.ask(authorization))["challenges"]]
+        ) is is_offered

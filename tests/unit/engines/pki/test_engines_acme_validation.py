@@ -1,12 +1,21 @@
 """ACME challenge validation: allowed addresses and accepted responses."""
 
+import asyncio
 import hashlib
 import ipaddress
+import ssl
 import threading
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.acme_client import b64
 from support.dns_server import DnsServer
 
@@ -143,3 +152,58 @@ async def test_dns_challenge_checks_key_authorization_hash(names: DnsServer) -> 
 )
 def test_allowed_validation_addresses(address: str, allowed: tuple[str, ...], expected: bool) -> None:
     assert is_address_allowed(ipaddress.ip_address(address), allowed) is expected
+
+
+def alpn_context(
+    file: Path,
+    *,
+    hosts: str = "WWW.example.com",
+    answer: bytes = b"token.thumbprint",
+    critical: bool = True,
+    protocol: str = "acme-tls/1",
+    oid: str = "1.3.6.1.5.5.7.1.31",
+) -> ssl.SSLContext:
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string("CN=challenge")
+    identifier = x509.UnrecognizedExtension(x509.ObjectIdentifier(oid), b"\x04\x20" + hashlib.sha256(answer).digest())
+    certificate = (
+        x509.CertificateBuilder(name, name, key.public_key(), 1, datetime.now(UTC), datetime.now(UTC))
+        .add_extension(x509.SubjectAlternativeName(map(x509.DNSName, hosts.split())), critical=False)
+        .add_extension(identifier, critical=critical)
+        .sign(key, hashes.SHA256())
+    )
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    file.write_bytes(certificate.public_bytes(Encoding.PEM) + private)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(file)
+    context.set_alpn_protocols([protocol])
+    return context
+
+
+@pytest.mark.parametrize(
+    ("change", "problem"),
+    [
+        ({}, ""),
+        ({"hosts": "api.example.com"}, "no other"),
+        ({"hosts": "www.example.com api.example.com"}, "no other"),
+        ({"answer": b"token.other"}, "match this challenge"),
+        ({"critical": False}, "critical"),
+        ({"oid": "1.2.3"}, "lacks"),
+        ({"protocol": "h2"}, "negotiate"),
+    ],
+)
+async def test_tls_alpn_challenge_needs_the_exact_certificate(
+    names: DnsServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, change: dict[str, Any], problem: str
+) -> None:
+    context = alpn_context(tmp_path / "host.pem", **change)
+    async with await asyncio.start_server(
+        lambda _, writer: writer.transport.abort(), "127.0.0.1", 0, ssl=context
+    ) as server:
+        monkeypatch.setattr(validation, "HTTPS_PORT", server.sockets[0].getsockname()[1])
+        with pytest.raises(Problem, match="allowed_addresses"):
+            await check(challenge(names, "tls-alpn-01", allowed=()))
+        if problem:
+            with pytest.raises(Problem, match=problem):
+                await check(challenge(names, "tls-alpn-01"))
+        else:
+            await check(challenge(names, "tls-alpn-01"))
