@@ -6,7 +6,6 @@ key version.
 
 from __future__ import annotations
 
-import importlib
 import json
 import re
 from collections.abc import Mapping
@@ -22,6 +21,7 @@ from holdfast.cluster.seal.providers.contract import (
 )
 from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials, read_private
 from holdfast.cluster.seal.providers.urls import check_https
+from holdfast.common.google_credentials import parse_credentials
 from holdfast.common.tls import describe_failure
 
 _PART = re.compile(r"[0-9A-Za-z_.:-]{1,63}")
@@ -31,15 +31,6 @@ _HEALTH = {
     "NOT_FOUND": Health.MISCONFIGURED,
     "INVALID_ARGUMENT": Health.MISCONFIGURED,
 }
-_CREDENTIAL_TYPES = {
-    "service_account": ("google.oauth2.service_account", "from_service_account_info"),
-    "authorized_user": ("google.oauth2.credentials", "from_authorized_user_info"),
-    "impersonated_service_account": ("google.auth.impersonated_credentials", "from_impersonated_service_account_info"),
-    "aws": ("google.auth.aws", "from_info"),
-    "pluggable": ("google.auth.pluggable", "from_info"),
-    "identity_pool": ("google.auth.identity_pool", "from_info"),
-}
-"""The module and constructor for each type of credentials. The SDK's general loader is deprecated."""
 
 _ADVICE = {
     Health.REJECTED: "rejected this node's credentials; check its role on the key"
@@ -108,23 +99,13 @@ class GcpCkmsProvider:
         except ValueError as error:
             raise ProviderError(Health.MISCONFIGURED, str(error)) from None
         try:
-            return _parse_credentials(json.loads(text))
+            return parse_credentials(json.loads(text))
         except (ValueError, TypeError, KeyError, AttributeError):
             raise ProviderError(
                 Health.MISCONFIGURED,
                 f"{self._credentials_file} is not a Google credentials file of the type service_account,"
                 " external_account, impersonated_service_account or authorized_user",
             ) from None
-
-
-def _parse_credentials(info: Mapping[str, Any]) -> Any:
-    """Create credentials from the contents of a credentials file, without any request."""
-    kind = info.get("type", "service_account")
-    if kind == "external_account":  # workload identity federation
-        source = info["credential_source"]
-        kind = "aws" if "environment_id" in source else "pluggable" if "executable" in source else "identity_pool"
-    module, constructor = _CREDENTIAL_TYPES[kind]
-    return getattr(importlib.import_module(module).Credentials, constructor)(info)
 
 
 def _error_of(code: str, *, unwraps: bool) -> ProviderError:

@@ -333,7 +333,7 @@ def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, st
         requests.append((url.split("/")[2], headers.get("Authorization", "")))
         if "token" in url and method == "POST":  # the token repeats the URL and the grant
             grant = {"url": url, **dict(parse_qsl(options["body"].decode()))}
-            return http.Response(200, {}, json.dumps({"access_token": json.dumps(grant)}).encode())
+            return http.Response(200, {}, json.dumps({"access_token": json.dumps(grant), "expires_in": 60}).encode())
         is_metadata = headers in ({"Metadata": "true"}, {"Metadata-Flavor": "Google"})
         machine = {"id": "42", "labels": {"env": "prod"}, "location": "westeurope"}
         return http.Response(200, {}, json.dumps({"access_token": "node"} if is_metadata else machine).encode())
@@ -463,3 +463,40 @@ async def test_azure_variables_override_the_tenant_in_vault_mode(cloud: Cloud, m
     monkeypatch.delenv("AZURE_TENANT_ID")
     with pytest.raises(FailedPrecondition, match="no valid tenant_id"):
         await login(node, "azure", other)
+
+
+def test_google_external_account_exchanges_the_pods_token(
+    outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    account = {
+        "type": "external_account",
+        "audience": "pool",
+        "subject_token_type": "jwt",
+        "token_url": "https://sts.test/token",
+        "credential_source": {"file": str(tmp_path / "pod")},
+    }
+    (tmp_path / "account").write_text(json.dumps(account))
+    monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "account"))
+    with pytest.raises(Unavailable, match="credential source"):
+        node_identity.google_token(["a"], 0)
+    (tmp_path / "pod").write_text("of the pod")
+    grant = json.loads(node_identity.google_token(["a"], 0))
+    assert (grant["subject_token"], grant["scope"], outside) == ("of the pod", "a", [("sts.test", "")])
+
+
+def test_azure_workload_identity_has_no_fallback_to_the_machine(
+    outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.setenv("AZURE_FEDERATED_TOKEN_FILE", str(tmp_path / "pod"))
+    monkeypatch.setenv("AZURE_TENANT_ID", "tenant")
+    monkeypatch.setenv("AZURE_AUTHORITY_HOST", "https://login.test/")
+    with pytest.raises(Unavailable, match="unreadable"):
+        node_identity.azure_token("https://arm.test/", "app")
+    (tmp_path / "pod").write_text("of the pod\n")
+    grant = json.loads(node_identity.azure_token("https://arm.test/", "app"))
+    assert (grant["client_assertion"], grant["client_id"]) == ("of the pod", "app")
+    assert (grant["url"], grant["scope"]) == (
+        "https://login.test/tenant/oauth2/v2.0/token",
+        "https://arm.test/.default",
+    )
+    assert outside == [("login.test", "")]

@@ -1,4 +1,4 @@
-"""Access tokens of a node's own identity: Google's application default credentials, or Azure's managed identity.
+"""Access tokens of a node's own identity: Google's default credentials, or Azure's workload or managed identity.
 
 Plug-ins use them only in Vault mode, and only for a cloud's default endpoints: a custom endpoint would give the
 node's token to any writer of a mount's configuration. These functions block. Metadata services bypass the proxy.
@@ -10,11 +10,13 @@ import json
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from urllib.parse import urlencode
+from typing import Any, NamedTuple
+from urllib.parse import quote, urlencode
 
 import jwt
 
 from holdfast.common import http
+from holdfast.common.google_credentials import parse_credentials
 from holdfast.common.proxy import Proxy, node_proxy
 from holdfast.core.outbound import http_calls
 from holdfast.proto.errors import Unavailable
@@ -23,6 +25,8 @@ GOOGLE_URL = "http://metadata.google.internal/computeMetadata/v1/instance/servic
 AZURE_URL = "http://169.254.169.254/metadata/identity/oauth2/token"
 
 _GOOGLE_TOKEN_URL = "https://oauth2.googleapis.com/token"  # noqa: S105  (an address)
+_SDK_TYPES = ("external_account", "impersonated_service_account")
+_FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 _LIMITS = http.Limits(total_s=5, bytes_max=64 * 1024)
 
 
@@ -35,20 +39,58 @@ def google_token(scopes: Sequence[str], now_s: int, subject: str = "") -> str:
         return _metadata_token("Google Cloud", GOOGLE_URL, {"scopes": ",".join(scopes)}, {"Metadata-Flavor": "Google"})
     try:
         credentials = json.loads(path.read_bytes())
+        if credentials["type"] in _SDK_TYPES:
+            return _google_sdk_token(credentials, scopes)
         url = str(credentials.get("token_uri") or _GOOGLE_TOKEN_URL)
         form = urlencode(_google_grant(credentials, url, scopes, now_s, subject)).encode()
     except (OSError, ValueError, LookupError, TypeError, AttributeError, jwt.PyJWTError):
         raise Unavailable(  # not chained: the cause may quote the key
             "the node's Google credentials file (GOOGLE_APPLICATION_CREDENTIALS, or gcloud's) is unreadable, or is not"
-            " of the type service_account or authorized_user: correct it, or write credentials to config"
+            " of the type service_account, authorized_user, external_account or impersonated_service_account:"
+            " correct it, or write credentials to config"
         ) from None
-    headers = {"Content-Type": "application/x-www-form-urlencoded"}
-    if (token := _request_token("POST", url, headers, form, node_proxy())) is None:
+    if (token := _request_token("POST", url, _FORM, form, node_proxy())) is None:
         raise Unavailable(
             "Google Cloud returned no token for the node's credentials file: check that its key is valid and that the"
             " node can reach Google, or write credentials to config"
         )
     return token
+
+
+def _google_sdk_token(info: Mapping[str, Any], scopes: Sequence[str]) -> str:
+    """Return a token for credentials that need a token exchange, such as those of workload identity federation."""
+    try:
+        from google.auth.exceptions import GoogleAuthError
+    except ImportError:
+        raise Unavailable(
+            "the node's Google credentials file needs Google's SDK: pip install 'holdfast-secrets[gcp]'"
+        ) from None
+    credentials = parse_credentials(info).with_scopes(list(scopes))
+    try:
+        credentials.refresh(_send_for_sdk)
+    except (GoogleAuthError, http.HttpError) as error:
+        raise Unavailable(  # not chained: the cause may quote a token
+            f"Google Cloud returned no token for the node's credentials file ({type(error).__name__}): check its"
+            " credential source and that the node can reach Google, or write credentials to config"
+        ) from None
+    return str(credentials.token)
+
+
+class _SdkResponse(NamedTuple):
+    status: int
+    headers: Mapping[str, str]
+    data: bytes
+
+
+def _send_for_sdk(
+    url: str, method: str = "GET", body: bytes | None = None, headers: Mapping[str, str] | None = None, **_options: Any
+) -> _SdkResponse:
+    """Implement the SDK's transport with the node's limits. Only metadata services use plain HTTP."""
+    proxy = node_proxy() if url.startswith("https:") else None
+    response = http_calls.request(
+        method, url, limits=_LIMITS, headers=headers or {}, body=body, proxy=proxy, is_repeatable=True
+    )
+    return _SdkResponse(response.status, response.headers, response.body)
 
 
 def _google_credentials_file() -> Path | None:
@@ -75,9 +117,40 @@ def _google_grant(
 
 
 def azure_token(resource: str, client_id: str) -> str:
-    """Return a token of the machine's managed identity. client_id: selects a user-assigned one. Raises Unavailable."""
+    """Return a token of the node's workload identity or, only if it has none, of its machine. Raises Unavailable.
+
+    client_id: selects a user-assigned identity.
+    """
+    if token_file := os.environ.get("AZURE_FEDERATED_TOKEN_FILE"):
+        return _azure_federated_token(Path(token_file), resource, client_id)
     query = {"api-version": "2018-02-01", "resource": resource} | ({"client_id": client_id} if client_id else {})
     return _metadata_token("Azure", AZURE_URL, query, {"Metadata": "true"})
+
+
+def _azure_federated_token(token_file: Path, resource: str, client_id: str) -> str:
+    """Exchange the pod's token. Only the node's variables select the endpoint, never a mount's configuration."""
+    try:
+        tenant = quote(os.environ["AZURE_TENANT_ID"], safe="")
+        grant = {
+            "grant_type": "client_credentials",
+            "client_id": os.environ.get("AZURE_CLIENT_ID") or client_id,
+            "client_assertion_type": "urn:ietf:params:oauth:client-assertion-type:jwt-bearer",
+            "client_assertion": token_file.read_text().strip(),
+            "scope": f"{resource.rstrip('/')}/.default",
+        }
+    except (OSError, ValueError, KeyError):
+        raise Unavailable(
+            "the node's AZURE_FEDERATED_TOKEN_FILE is unreadable, or its AZURE_TENANT_ID is not set: correct that, or"
+            " write credentials to config"
+        ) from None
+    authority = os.environ.get("AZURE_AUTHORITY_HOST") or "login.microsoftonline.com"
+    url = f"https://{authority.removeprefix('https://').rstrip('/')}/{tenant}/oauth2/v2.0/token"
+    if (token := _request_token("POST", url, _FORM, urlencode(grant).encode(), node_proxy())) is None:
+        raise Unavailable(
+            "Azure returned no token for the node's AZURE_FEDERATED_TOKEN_FILE: check AZURE_CLIENT_ID and its federated"
+            " credential, and that the node can reach Azure"
+        )
+    return token
 
 
 def _request_token(

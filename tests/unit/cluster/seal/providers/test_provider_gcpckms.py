@@ -18,6 +18,7 @@ from holdfast.cluster.seal.providers import gcpckms
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials
 from holdfast.cluster.seal.providers.gcpckms import GCPCKMS
+from holdfast.common.google_credentials import parse_credentials
 from holdfast.proto.errors import InvalidArgument
 
 BINDING = binding_of("gcpckms")
@@ -91,8 +92,8 @@ def test_user_and_impersonated_credentials_are_parsed() -> None:
         "source_credentials": user,
         "service_account_impersonation_url": url,
     }
-    assert gcpckms._parse_credentials(user).refresh_token == "c"
-    assert gcpckms._parse_credentials(info).service_account_email == "seal@shop.invalid"
+    assert parse_credentials(user).refresh_token == "c"
+    assert parse_credentials(info).service_account_email == "seal@shop.invalid"
 
 
 def test_invalid_key_file_is_reported_without_content(kms: CloudKms, tmp_path: Path) -> None:
