@@ -46,6 +46,17 @@ def test_audit_devices_are_not_offered_in_a_namespace(ui: Ui, api: Api) -> None:
     ui.check("audit-devices-namespace")
 
 
+def test_attention_lists_an_expiring_ca(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/aging")
+    ui.open("/attention?namespace=aging")
+    ui.expect_text("Nothing that you may list needs attention")
+    api.write("aging/sys/mounts/pki", {"type": "pki"})
+    api.write("aging/pki/root/generate/internal", {"common_name": "ca", "key_type": "ec", "ttl": "48h"})
+    ui.click("Check again")
+    ui.expect_text("Expiring")
+    ui.check("attention")
+
+
 def test_capacity_shows_a_failing_destination_only_in_its_namespace(ui: Ui, api: Api) -> None:
     api.write("sys/namespaces/independent")
     api.write("sys/auth/unreachable", {"type": "kubernetes"})

@@ -4,6 +4,7 @@ import "./audit/audit.css";
 import "./cluster/cluster.css";
 import "./policies/policies.css";
 import {
+  BellRing,
   Blocks,
   FileBadge,
   Fingerprint,
@@ -23,6 +24,7 @@ import type { Section } from "../app/section";
 import { AuditLog } from "./audit/AuditLog";
 import { TokenInvestigation } from "./audit/TokenInvestigation";
 import { Certificates } from "./certificates/Certificates";
+import { Attention } from "./cluster/Attention";
 import { Capacity } from "./cluster/Capacity";
 import { Overview } from "./cluster/Overview";
 import { Replication } from "./cluster/Replication";
@@ -131,6 +133,13 @@ export const adminSections: Section[] = [
       { pattern: "/cluster/replication", component: Replication, public: true },
       { pattern: "/cluster/snapshots", component: Snapshots },
     ],
+  },
+  {
+    title: "Attention",
+    icon: BellRing,
+    group: "Operations",
+    needs: ["sys/attention"],
+    ...single("/attention", Attention),
   },
   {
     title: "Capacity",

@@ -1,0 +1,77 @@
+import { api } from "../../api/client";
+import { useQuery } from "../../api/query";
+import { Alert, Async, Badge, Button, Card, Empty, Page, Table, Time } from "../../components";
+
+const ITEMS_MAX = 1000;
+
+const REASONS = {
+  not_revoked: { tone: "danger", label: "Not revoked" },
+  not_rotated: { tone: "danger", label: "Not rotated" },
+  expired: { tone: "danger", label: "Expired" },
+  expiring: { tone: "warning", label: "Expiring" },
+  unchecked: { tone: "warning", label: "Not checked" },
+} as const;
+
+interface Item {
+  path: string;
+  kind: string;
+  reason: keyof typeof REASONS;
+  due: string;
+  last_error: string;
+  detail: string;
+}
+
+interface Report {
+  items: Item[];
+  next: string;
+}
+
+async function loadReport(signal: AbortSignal): Promise<Report> {
+  const items: Item[] = [];
+  let next = "";
+  do {
+    const page: Report = await api.read<Report>("sys/attention", { signal, query: { after: next } });
+    items.push(...page.items);
+    next = page.next;
+  } while (next && items.length < ITEMS_MAX);
+  items.sort((a, b) => a.due.localeCompare(b.due) || a.path.localeCompare(b.path));
+  return { items, next };
+}
+
+export function Attention() {
+  const report = useQuery(loadReport, []);
+  return (
+    <Page
+      title="Attention"
+      description="Overdue revocations and rotations, and what expires within 30 days, in this namespace and below."
+      actions={<Button onClick={report.reload}>Check again</Button>}
+    >
+      {report.data?.next && (
+        <Alert>
+          The list is incomplete. Select a namespace, or run <code>holdfast operator attention</code>.
+        </Alert>
+      )}
+      <Card flush>
+        <Async query={report}>{({ items }) => <Items rows={items} />}</Async>
+      </Card>
+    </Page>
+  );
+}
+
+function Items({ rows }: { rows: Item[] }) {
+  return (
+    <Table
+      label="Items that need attention"
+      rows={rows}
+      rowKey={(row) => rows.indexOf(row)}
+      empty={<Empty title="Nothing that you may list needs attention" />}
+      columns={[
+        { header: "Path", cell: (row) => <code>{row.path}</code> },
+        { header: "Kind", cell: (row) => row.kind.replace("_", " "), secondary: true },
+        { header: "Reason", cell: ({ reason }) => <Badge tone={REASONS[reason].tone}>{REASONS[reason].label}</Badge> },
+        { header: "Due", cell: (row) => row.due && <Time value={row.due} /> },
+        { header: "Details", cell: (row) => [row.detail, row.last_error].filter(Boolean).join(": "), secondary: true },
+      ]}
+    />
+  );
+}
