@@ -51,6 +51,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, Subject, check_records
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.forms import contained
@@ -99,6 +100,13 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         return list(dict.fromkeys((*self.directory.risks(), *of_rotation)))
 
 
+def _inspect_rotation(_context: AttentionContext, _name: str, config: Config) -> list[Item]:
+    if not config.directory.next_bindpass:
+        return []
+    subject = Subject.singleton(Kind.ROOT_CREDENTIAL, "config")
+    return [Item(subject, Reason.NOT_ROTATED, detail="the rotation is unfinished: repeat config/rotate-root")]
+
+
 class LdapMethod:
     """The `ldap` auth method."""
 
@@ -108,7 +116,10 @@ class LdapMethod:
 
     type = "ldap"
     presentation = EnginePresentation(response_fields=ROTATION_FIELDS, main_list="users")
-    attention = (check_trusted("config", Config, lambda config: config.directory.certificate),)
+    attention = (
+        check_trusted("config", Config, lambda config: config.directory.certificate),
+        check_records("config", Config, _inspect_rotation),
+    )
     sole_routes = ("config", "config/rotate-root", "groups", "groups/{name...}", "users", "users/{name...}")
 
     def __init__(self) -> None:

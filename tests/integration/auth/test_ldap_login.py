@@ -10,6 +10,7 @@ import ldap3
 import pytest
 from support.core_node import CoreNode
 from support.feature_levels import set_level
+from support.node.attention import attention_paths
 from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
 
 from holdfast.auth.common import ldap_search
@@ -290,9 +291,11 @@ async def test_rotate_root_never_loses_the_bind_password(tmp_path: Path, monkeyp
             patch.setattr("holdfast.auth.ldap.set_bind_password", loses_the_response)
             with pytest.raises(Unavailable, match="no response"):
                 await node.ask("update", "auth/ldap/config/rotate-root")
+        assert await attention_paths(node) == ["auth/ldap/config"]
         for _ in range(2):
             await login(node, "ada")
             await node.ask("update", "auth/ldap/config/rotate-root")
+        assert await attention_paths(node) == []
         await login(node, "ada")
         await node.ask("update", "auth/ldap/config", {"bindpass": PASSWORDS["searcher"]})
         with pytest.raises(Unavailable, match="rejected binddn"):

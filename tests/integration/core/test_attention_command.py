@@ -5,7 +5,7 @@ from support.running import configured, eventually, running_cluster
 
 
 def test_an_expiring_ca_is_listed_and_counted() -> None:
-    with running_cluster(1, configure=configured(telemetry={"usage_interval": "1s"})) as running:
+    with running_cluster(1, configured(telemetry={"usage_interval": "1s"})) as running:
         holdfast = Holdfast(running)
         holdfast("secrets enable pki")
         assert "Nothing" in holdfast("operator attention")

@@ -11,6 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.core_node import CoreNode
+from support.node.attention import attention_items
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.aws import AwsMethod
@@ -109,9 +110,21 @@ async def test_the_previous_key_is_deleted_only_once_the_new_one_works(provider:
     assert provider.keys == {"old", "new"}
     with pytest.raises(FailedPrecondition, match="previous key"):
         await rotate(node, kind)
+    (item,) = await attention_items(node)
+    assert (item["path"], bool(item["last_error"])) == (provider.config(kind)[0], True)
     provider.unpropagated = set()
     await run_periodic(node, kind)
-    assert provider.keys == {"new"}
+    assert (provider.keys, await attention_items(node)) == ({"new"}, [])
+
+
+async def test_a_rotated_azure_secret_is_listed_before_it_expires(provider: Provider) -> None:
+    node = await configured(provider, "azure")
+    await rotate(node, "azure")
+    await run_periodic(node, "azure")
+    node.time += 160 * 86_400
+    assert [item["reason"] for item in await attention_items(node)] == ["expiring"]
+    await node.ask("update", *provider.config("azure"))
+    assert await attention_items(node) == []
 
 
 async def test_azure_deletes_no_secret_that_it_cannot_tell_from_the_previous_one(provider: Provider) -> None:

@@ -33,7 +33,7 @@ async def node_with_expired(*paths: str) -> CoreNode:
     await node.ask("update", "team/sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
     for path in paths:
         await node.ask("update", path.replace("metadata", "data"), {"data": {"key": "value"}})
-        await node.ask("update", path.replace("metadata", "attributes"), {"expires": int(node.time) - 1})
+        await node.ask("update", path.replace("metadata", "attributes"), {"expires": "2020-01-01T00:00:00Z"})
     return node
 
 
@@ -79,10 +79,10 @@ async def test_namespace_prefix_and_lock_narrow_the_report() -> None:
     assert await attention_paths(node) == [OPEN, HIDDEN]
 
 
-@pytest.mark.parametrize("pattern", ["kv/*", "kv/dir/*"])
+@pytest.mark.parametrize("pattern", ["kv", "kv/dir"])
 async def test_network_rule_of_a_child_namespace_applies(pattern: str) -> None:
     node = await node_with_expired(OF_TEAM)
-    rule = {"paths": [pattern], "cidrs": ["10.0.0.0/8"], "mode": "enforced"}
+    rule = {"path": pattern, "cidrs": ["10.0.0.0/8"], "mode": "enforced"}
     await node.ask("update", "team/sys/network-rules/rule/office", rule, remote_address="10.0.0.1:1")
     assert await attention_paths(node, remote_address="10.0.0.1:1") == [OF_TEAM]
     assert await attention_paths(node, remote_address="192.0.2.1:1") == []
