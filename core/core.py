@@ -21,6 +21,7 @@ from holdfast.common.json_codec import is_expensive_value
 from holdfast.core import audit, tokens
 from holdfast.core.assembly import Guards, Plugins, Settings, build_router
 from holdfast.core.audit import AuditSource
+from holdfast.core.background.worker_pool import WORKER_NICE, WorkerPool
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import initialize_namespace
@@ -145,6 +146,8 @@ class Core:
         self._router = build_router(self._plugins, guards, self._intake, stored, batch)
         effects = EffectGuard(self._router, guards.policy or stored, guards.network, runtime)
         contexts = Contexts(effects, runtime, settings.longest_ttl_s, settings.default_ttl_s, settings.api_url)
+        if self._intake.in_worker:
+            contexts.authenticated = WorkerPool(nice=WORKER_NICE)
         guards.limits.add(contexts.authenticated.share, contexts.public.share)
         self._admission = Admission(
             node_id=self._node_id,

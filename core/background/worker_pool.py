@@ -23,6 +23,11 @@ RUNNING_MAX = 2
 WAITING_MAX = 4096
 """The queue length. It exceeds the number of request slots, so a request that has a slot waits until its deadline."""
 
+WORKER_NICE = 10
+"""The nice value of a worker process's compute threads. Together they outnumber the cores, and would starve the event
+loops, which serve every tenant.
+"""
+
 UNAUTHENTICATED_NICE = 10
 """The nice value of threads that serve unauthenticated requests. Under contention each gets a tenth of the CPU time of
 another thread, so a login flood barely slows reads and writes, especially on the leader.

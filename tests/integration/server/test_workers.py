@@ -21,6 +21,7 @@ from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
+from holdfast.core.background.worker_pool import WORKER_NICE
 from holdfast.server.pki import renew_node
 
 pytestmark = pytest.mark.slow
@@ -149,6 +150,25 @@ def test_each_worker_serves_secrets_itself_and_sees_the_writes_of_the_other(runn
     assert (main, workers) == (0, [60, 60])
     # A scrape reports a worker's previous counts if the worker is slow to respond.
     eventually(lambda: running.metric(node, counted) == before + 80, "exactly these reads are counted")
+
+
+def test_key_generation_in_a_worker_yields_the_cpu_to_event_loops(running: Running, node: LocalNode) -> None:
+    def low_priority_threads() -> set[str]:
+        return {
+            thread.name
+            for pid in node.worker_pids
+            for thread in Path(f"/proc/{pid}/task").iterdir()
+            if os.getpriority(os.PRIO_PROCESS, int(thread.name)) == lowered
+        }
+
+    lowered = min(os.getpriority(os.PRIO_PROCESS, node.pid) + WORKER_NICE, 19)
+    before = low_priority_threads()
+    with running.client(node.api_address) as client:
+        client.logical.write("sys/mounts/ca", {"type": "pki"})
+        client.logical.write("ca/root/generate/internal", {"common_name": "Root", "key_type": "ec", "ttl": "48h"})
+        client.logical.write("ca/roles/web", {"allow_any_name": True, "ttl": "1h"})
+        client.logical.write("ca/issue/web", {"common_name": "example.test"})
+    assert low_priority_threads() - before
 
 
 def test_monitor_includes_the_lines_of_every_worker(running, node, connections) -> None:
