@@ -193,6 +193,17 @@ class Release:
 
         return eventually(attempt, path, every_s=0.3)["data"]
 
+    def next_to_replace(self) -> str | None:
+        """Return the pod that the chart's Job would replace now, given the real probes and no `minReadySeconds`."""
+        script = runpy.run_path(str(CHART / "files/rollout.py"))
+        template = self.stateful_set.spec()["template"]
+        states = []
+        for _, pod in sorted(self.pods.items()):
+            health = "READY" if pod.passes("readinessProbe") else "RUNNING" if pod.passes("startupProbe") else "DOWN"
+            states.append(script["Pod"](pod.name, script["Health"][health], outdated=pod.template != template))
+        chosen = script["next_to_replace"](states, all_available=True)
+        return chosen and chosen.name
+
     def write_secret(self, name: str) -> None:
         self.call("PUT", f"secret/data/{name}", {"data": {"value": name}})
         self.written.append(name)
@@ -210,6 +221,27 @@ class Release:
             for name in self.written:
                 read = eventually(lambda pod=pod, name=name: self.request(pod, "GET", f"secret/data/{name}"), name)
                 assert read["data"]["data"] == {"value": name}
+
+
+def check_rollout_stops_at_a_pod_that_cannot_serve(release: Release) -> None:
+    """Roll out a configuration with which a pod unseals, but cannot open the only audit device."""
+    release.call("PUT", "sys/audit/file", {"type": "file", "options": {"file_path": "stdout"}})
+    release.upgrade(config={"disk_reserve": 0, "audit": {"allowed_destinations": ["/var/log/holdfast"]}})
+    assert eventually(release.next_to_replace, "the rollout begins") == f"{NAME}-2"
+    release.stateful_set.delete(2)
+    release.stateful_set.create_missing()
+    release.wait_until_all_pass("startupProbe")
+    pod = release.pods[2]
+
+    def reports_the_cause() -> bool:
+        assert not pod.passes("readinessProbe"), "the pod is never ready, although no client has used it"
+        return "audit" in (release.request(pod, "GET", "sys/seal-status") or {}).get("reason", "")
+
+    eventually(reports_the_cause, "the pod is unsealed and cannot audit", 180)
+    assert release.request(pod, "GET", "secret/data/installed") is None
+    assert pod.passes("livenessProbe")
+    eventually(lambda: len(release.endpoints()) == 2 and release.next_to_replace() is None, "the rollout has stopped")
+    release.write_secret("rollout-stopped")
 
 
 @pytest.mark.slow
@@ -238,13 +270,13 @@ def test_install_upgrade_scale_and_lose_a_volume(api: KubeServer, tmp_path: Path
         release.write_secret("installed")
         release.check_healthy(3)
 
+        check_rollout_stops_at_a_pod_that_cannot_serve(release)
         release.upgrade(config={"disk_reserve": 0, "max_lease_ttl": "100h"})
         for ordinal in reversed(range(3)):
-            assert pods[ordinal].template != stateful_set.spec()["template"], "a changed node.yaml replaces the pod"
+            assert eventually(release.next_to_replace, "the rollout continues", 180, every_s=0.3) == f"{NAME}-{ordinal}"
             assert stateful_set.delete(ordinal) == 0
             release.write_secret(f"without-{ordinal}")
             stateful_set.create_missing()
-            release.wait_until_all_pass("readinessProbe")
         release.check_healthy(3)
 
         release.upgrade(replicas=5)

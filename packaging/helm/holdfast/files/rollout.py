@@ -78,7 +78,7 @@ class Rollout:
             self._replace(pod)
             return f"replacing {pod.name}"
         if unready := [pod.name for pod in pods if pod.health is not Health.READY]:
-            return f"waiting for {', '.join(unready)} to be running and unsealed"
+            return f"waiting for {', '.join(unready)} to be ready (`holdfast status` in a pod says why it is not)"
         return "waiting for minReadySeconds" if any(pod.outdated for pod in pods) else ""
 
     def _read_pod(self, name: str, revision: str) -> Pod:
