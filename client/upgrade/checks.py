@@ -219,3 +219,11 @@ def irrevocable_leases(survey: Survey) -> Findings:
         data = survey.client.logical.read(f"{namespace}sys/leases/count", {"type": "irrevocable"}).data or {}
         if data["lease_count"]:
             yield f"{namespace}sys/leases?type=irrevocable: {data['lease_count']}"
+
+
+def rotators(survey: Survey) -> Findings:
+    """Name the rotators of every KV mount."""
+    for mount in survey.mounts("kv"):
+        if not is_kv_v1(mount):
+            folder = f"{mount.path}rotators/"
+            yield from (folder + name for name in survey.read(folder).get("keys", ()))
