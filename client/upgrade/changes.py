@@ -39,6 +39,13 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("replication commands", _CLIENTS),
         Change("irrevocable leases", checks.irrevocable_leases, "Their revocation will be retried, and may succeed."),
         Change("disabling a mount", _CLIENTS),
+        Change("moving a mount", _CLIENTS),
+        Change("revocation by prefix", _CLIENTS),
+        Change(
+            "Redis and Valkey",
+            checks.redis_connections,
+            "Grant +acl|save +info, or -acl|save if the ACL file is read-only.",
+        ),
         Change("readiness", _DEPLOYMENT),
         Change("autopilot", _DEPLOYMENT),
         Change("remove-peer", _CLIENTS),

@@ -130,6 +130,14 @@ def postgresql_options(survey: Survey) -> Findings:
             yield f"{path}: {', '.join(options)}"
 
 
+def redis_connections(survey: Survey) -> Findings:
+    """Find the connections to Redis and Valkey."""
+    for mount in survey.mounts("database"):
+        for path, data in survey.objects(f"{mount.path}config/"):
+            if data.get("plugin_name", "").startswith(("redis", "valkey")):
+                yield path
+
+
 def _roles(survey: Survey, *types: str) -> Iterator[tuple[str, dict[str, Any]]]:
     for mount in survey.mounts(*types):
         for folder in _ROLE_FOLDERS[mount.type]:

@@ -78,7 +78,7 @@ def upgrade(running: Running, node: LocalNode) -> None:
     eventually(lambda: "fail  members" in Holdfast(running).run("operator upgrade-check").out, "the check fails")
     install(node, None)
     running.restart([node])
-    running.cluster.wait_serving()
+    eventually(lambda: Holdfast(running).run("status -ready", f"-address={node.api_address}").code == 0, "it is ready")
     running.cluster.wait_for_workers()
     with running.client() as client:
         eventually(lambda: all(peer.eligible for peer in client.raft.list_peers().peers), "every voter is unsealed")

@@ -115,7 +115,11 @@ def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration() -> N
         (node,) = running.cluster.nodes
         running.set_vault_mode(enabled=True)
         client.logical.write("sys/mounts/secret/tune", {"max_lease_ttl": "9000h"})
+        client.logical.write("sys/mounts/database", {"type": "database"})
+        cache = {"plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "verify_connection": False}
+        client.logical.write("database/config/cache", cache | {"username": "a", "password": "b"})
         results = check(running)
+        assert results["Redis and Valkey"]["affected"] == ["database/config/cache"]
         assert results["default TTL"]["affected"] == ["secret/"]
         assert "wildcards" not in results
 
