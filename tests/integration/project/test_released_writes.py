@@ -15,6 +15,7 @@ pytestmark = pytest.mark.slow
 EXEMPT: dict[Parameter, str] = {
     Parameter("sys/replication/dr/secondary/promote", "async"): "not stored; 0.4.0 always acts as if it were set",
     Parameter("sys/replication/performance/secondary/promote", "async"): "likewise",
+    Parameter("sys/storage/raft/demote", "force"): "not stored; 0.4.0 lacks the check that it overrides",
 }
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
