@@ -27,7 +27,7 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.health import HealthReport
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
-from holdfast.server.service.reasons import explain
+from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
 from holdfast.server.sys.initialization import INIT_FIELDS, initialize_cluster
@@ -325,6 +325,8 @@ class SealPaths:
         )
         remaining_s, drill = self._seconds_until_seal(), self._in_drill()
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()
+        if report.reason != Reason.DR_SECONDARY:  # a role needs no action
+            step = f"{explain(report.reason)} {step}".strip()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -352,7 +354,7 @@ class SealPaths:
                 for peer in self._consensus.status().peers
             ],
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
-            "next_step": f"{explain(report.reason)} {step}".strip(),
+            "next_step": step,
             **_service_fields(report),
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),

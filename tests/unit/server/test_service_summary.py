@@ -57,7 +57,7 @@ async def readiness(site: Site) -> tuple[bool, str]:
     metrics = await scrape(site)
     assert f"holdfast_ready {float(health['ready'])}" in metrics
     if health["reason"]:
-        assert status["next_step"]
+        assert bool(status["next_step"]) == (health["reason"] != "dr_secondary")
         assert f'holdfast_service_reason{{reason="{health["reason"]}"}} 1.0' in metrics
     return health["ready"], health["reason"]
 

@@ -14,7 +14,11 @@ export function ServiceBanner() {
   if (!status || status.sealed || (status.ready && !isDrSecondary)) return null;
   return (
     <Alert tone="warning" title={isDrSecondary ? "This cluster is a DR secondary" : "This node is not ready"}>
-      <Advice text={status.next_step} />
+      {isDrSecondary ? (
+        "It serves no clients until it is promoted. Log in at the primary."
+      ) : (
+        <Advice text={status.next_step} />
+      )}
     </Alert>
   );
 }
