@@ -71,6 +71,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     key_size: the size in bytes, for type hmac.
     auto_rotate_s: the automatic rotation period; 0 disables automatic rotation.
     version_ttl_s: the TTL of new versions; 0 if they do not expire.
+    rotation_policy: how an Azure client expressed those two. It is only displayed, so older releases may drop it.
     from_vault_api: marks a key from Vault's API, so that `obeys_deletion_allowed` stays true even after all its
         versions have been given attributes.
     """
@@ -91,6 +92,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     min_available: int = 0
     auto_rotate_s: int = 0
     version_ttl_s: int = 0
+    rotation_policy: dict[str, str] = {}
     imported: bool = False
     allow_rotation: bool = False
     backed_up: BackupEvent | None = None
@@ -153,6 +155,9 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             allow_plaintext_backup=self.allow_plaintext_backup or bool(changes["allow_plaintext_backup"]),
             auto_rotate_s=self.auto_rotate_s if period_s is None else check_period(period_s),
             version_ttl_s=self.version_ttl_s if ttl_s is None else ttl_s,
+            rotation_policy=self.rotation_policy
+            if period_s is None and ttl_s is None
+            else changes.get("rotation_policy") or {},
         )
         if 0 < changed.min_encryption < changed.min_decryption:
             raise InvalidArgument(

@@ -6,6 +6,7 @@ import base64
 from typing import Any
 
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.times import rfc3339
@@ -70,6 +71,11 @@ CONFIG = {
     "allow_plaintext_backup": BACKUP,
     "auto_rotate_period": Duration(AUTO_ROTATE.help),
     "version_ttl": Duration("The time after which new versions expire. 0 means never."),
+    "rotation_policy": Metadata(
+        "With auto_rotate_period and version_ttl: the periods as Azure clients see them. It has no effect.",
+        count_max=3,
+        bytes_max=256,
+    ),
 }
 TRIM = {"min_available_version": Integer("The oldest version to retain.", required=True)}
 READ = {"context": CONTEXT}
@@ -231,6 +237,8 @@ async def _describe_key(view: StorageView, name: str, key: Key, context: bytes) 
         data["key_size"] = key.key_size
     if key.version_ttl_s:
         data["version_ttl"] = key.version_ttl_s
+    if key.rotation_policy:
+        data["rotation_policy"] = key.rotation_policy
     if kind.parameter_set:
         data["parameter_set"] = kind.parameter_set
     if key.imported:

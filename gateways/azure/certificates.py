@@ -103,9 +103,7 @@ async def serve(vault: Vault) -> AzureResponse:
             path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
             return _bundle(vault, await vault.send(Operation.READ, path))
         case "PATCH", [name] | [name, _]:
-            said = vault.asked.parameters(ChangedCertificate).to_parameters()
-            path = f"{mount}/certificates/{name}/{(rest[1] if len(rest) > 1 else '') or LATEST}"
-            return _bundle(vault, await vault.send(Operation.UPDATE, path, said))
+            return await _update(vault, name, (rest[1] if len(rest) > 1 else "") or LATEST)
         case _:
             raise unsupported_path()
 
@@ -177,13 +175,24 @@ async def _import(vault: Vault, name: str) -> AzureResponse:
     )
 
 
+async def _update(vault: Vault, name: str, version: str) -> AzureResponse:
+    """Update a version's attributes, and then the certificate's policy if the request has one."""
+    mount = f"{vault.places.certificates}/managed"
+    body = vault.asked.parameters(ChangedCertificate)
+    changes = policies.to_changes(body.policy or Policy())
+    updated = await vault.send(Operation.UPDATE, f"{mount}/certificates/{name}/{version}", body.to_parameters())
+    if any(value is not None for value in changes.values()):
+        updated = {**updated, "policy": await vault.send(Operation.UPDATE, f"{mount}/policies/{name}", changes)}
+    return _bundle(vault, updated)
+
+
 async def _policy(vault: Vault, name: str) -> AzureResponse:
     path, url = f"{vault.places.certificates}/managed/policies/{name}", vault.url("certificates", name, "policy")
     if vault.asked.method == "GET":
         return AzureResponse(200, policies.from_engine(await vault.send(Operation.READ, path), url))
     if vault.asked.method != "PATCH":
         raise unsupported_path()
-    data = policies.to_engine(vault.asked.parameters(Policy))
+    data = policies.to_changes(vault.asked.parameters(Policy))
     return AzureResponse(200, policies.from_engine(await vault.send(Operation.UPDATE, path, data), url))
 
 

@@ -8,10 +8,9 @@ from typing import Any
 import msgspec
 
 from holdfast.core.request import Operation
-from holdfast.gateways.azure import jwk
+from holdfast.gateways.azure import jwk, rotation_policy
 from holdfast.gateways.azure.jwk import Jwk
 from holdfast.gateways.azure.managed import call_key_engine, check_own, in_certificates, page_with_certificates
-from holdfast.gateways.azure.periods import days_of, period_of
 from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.proto.errors import InvalidArgument, Unimplemented
@@ -34,6 +33,7 @@ class Attributes(msgspec.Struct, frozen=True, kw_only=True):
     nbf: int | None = None
     exp: int | None = None
     exportable: bool | None = None
+    external_key: dict[str, Any] | None = None
 
 
 class NewKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -88,19 +88,6 @@ class Backup(msgspec.Struct, frozen=True, kw_only=True):
     value: str
 
 
-class Expiry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The lifetime of new key versions."""
-
-    expiry_time: str | None = None
-
-
-class Rotation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The rotation policy of an Azure key."""
-
-    lifetime_actions: tuple[dict[str, dict[str, str | None]], ...] = ()
-    attributes: Expiry | None = None
-
-
 class RandomBytes(msgspec.Struct, frozen=True):
     """The body of an Azure request for random bytes (`/rng`)."""
 
@@ -134,7 +121,7 @@ async def serve(vault: Vault) -> AzureResponse:
             response = await vault.send(Operation.READ, f"{mount}/sealed-backup/{name}")
             return AzureResponse(200, {"value": from_base64(response["backup"])})
         case "GET" | "PUT", [name, "rotationpolicy"]:
-            return await _rotation(vault, name)
+            return await rotation_policy.serve(vault, name)
         case "GET", [name, "versions"]:
             return await _versions(vault, name)
         case "GET", [name] | [name, _]:
@@ -220,36 +207,6 @@ async def _use(vault: Vault, name: str, version: str, use: str) -> AzureResponse
     return AzureResponse(200, answer | ({"aad": params.aad} if params.aad else {}))
 
 
-async def _rotation(vault: Vault, name: str) -> AzureResponse:
-    path = f"{vault.places.keys}/keys/{name}"
-    if vault.asked.method == "PUT":
-        await vault.send(Operation.UPDATE, f"{path}/config", _rotation_config(vault.asked.parameters(Rotation)))
-    key = await vault.send(Operation.READ, path)
-    after, ttl = key["auto_rotate_period"], key.get("version_ttl", 0)
-    actions = [{"trigger": {"timeAfterCreate": period_of(after)}, "action": {"type": "Rotate"}}] if after else []
-    attributes = {"expiryTime": period_of(ttl)} if ttl else {}
-    url = vault.url("keys", name, "rotationpolicy")
-    return AzureResponse(200, {"id": url, "lifetimeActions": actions, "attributes": attributes})
-
-
-def _rotation_config(policy: Rotation) -> dict[str, Any]:
-    """Convert a rotation policy to a transit key's configuration."""
-    ttl = days_of((policy.attributes or Expiry()).expiry_time or "", "expiryTime")
-    after = 0
-    for action in policy.lifetime_actions:
-        trigger = action.get("trigger") or {}
-        if str((action.get("action") or {}).get("type")).lower() != "rotate":
-            raise Unimplemented("the action Notify is not supported: use only Rotate")
-        after = days_of(trigger.get("timeAfterCreate") or "", "timeAfterCreate")
-        if before := days_of(trigger.get("timeBeforeExpiry") or "", "timeBeforeExpiry"):
-            after = ttl - before
-        if after <= 0:
-            raise InvalidArgument(
-                "a rotation must be scheduled after the key's creation and before its expiry", field="trigger"
-            )
-    return {"auto_rotate_period": after * 86_400, "version_ttl": ttl * 86_400}
-
-
 def _attributes(
     attributes: Attributes | None,
     tags: dict[str, str] | None,
@@ -258,6 +215,8 @@ def _attributes(
 ) -> dict[str, Any]:
     """Convert a key's attributes to engine parameters."""
     effective = attributes or Attributes()
+    if effective.external_key:
+        raise Unimplemented("external keys are not supported: omit external_key, or create an HSM key")
     if effective.exportable or release_policy:
         raise _not_released()
     return {

@@ -107,6 +107,12 @@ def to_engine(policy: Policy | None) -> dict[str, Any]:
     return {name: list(value) if isinstance(value, tuple) else value for name, value in fields.items()}
 
 
+def to_changes(policy: Policy) -> dict[str, Any]:
+    """Like `to_engine`, for an update, in which an empty list of lifetime actions ends automatic renewal."""
+    no_renewal = {"renewed_days_before": 0, "renewed_at_percent": 0} if policy.lifetime_actions == () else {}
+    return to_engine(policy) | no_renewal
+
+
 def from_engine(policy: dict[str, Any], url: str) -> dict[str, Any]:
     """Convert the engine's policy to Azure's format. url: the policy's id."""
     rsa, hsm = policy["key_type"] == "rsa", "-HSM" if policy["hsm"] else ""
@@ -140,15 +146,15 @@ def from_engine(policy: dict[str, Any], url: str) -> dict[str, Any]:
 
 
 def _key(key: KeyProperties) -> dict[str, Any]:
-    if key.kty is None:
+    if key.kty is None and key.crv is None:
         return {"key_bits": key.key_size}
-    kty = key.kty.removesuffix("-HSM")
+    kty = (key.kty or "EC").removesuffix("-HSM")
     if kty not in ("RSA", "EC") or (key.crv or "P-256") not in ("P-256", "P-384", "P-521"):
         raise InvalidArgument(
             "kty must be RSA or EC, optionally with -HSM, and crv must be P-256, P-384 or P-521", field="key_props"
         )
     bits = key.key_size if kty == "RSA" else int((key.crv or f"P-{key.key_size or 256}")[2:])
-    return {"key_type": kty.lower(), "key_bits": bits, "hsm": kty != key.kty}
+    return {"key_type": kty.lower(), "key_bits": bits, "hsm": key.kty and kty != key.kty}
 
 
 def _names(names: Names | None) -> dict[str, Any]:
@@ -156,10 +162,10 @@ def _names(names: Names | None) -> dict[str, Any]:
         return {}
     hosts = (*(names.dns_names or ()), *(names.emails or ()))
     return {
-        "alt_names": hosts or None,
+        "alt_names": None if names.dns_names is None and names.emails is None else hosts,
         "ip_sans": names.ip_addresses,
         "uri_sans": names.uris,
-        "other_sans": tuple(f"{_UPN}{upn}" for upn in names.upns or ()) or None,
+        "other_sans": None if names.upns is None else tuple(f"{_UPN}{upn}" for upn in names.upns),
     }
 
 

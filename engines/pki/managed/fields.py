@@ -111,6 +111,8 @@ def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
     changes = {name: data[name] for name in POLICY if data[name] not in (None, "")}
     if before is None:
         changes = {"key_usage": _DEFAULT_KEY_USAGE, "purposes": _DEFAULT_EXT_KEY_USAGE, **changes}
+    elif changes.get("key_type", before.key_type) != before.key_type:
+        changes.setdefault("key_bits", 0)
     if str(changes.get("issuer", "")).lower() in (SELF, UNKNOWN):
         changes["issuer"] = changes["issuer"].lower()
     if changes.get("renewed_days_before"):

@@ -163,7 +163,7 @@ def test_key_versions_rotation_policy_and_allowed_operations(azure, keys):
         expires_in="P90D", lifetime_actions=[KeyRotationLifetimeAction("Rotate", time_before_expiry="P30D")]
     )
     kept = keys.update_key_rotation_policy("orders", policy)
-    assert (kept.expires_in, kept.lifetime_actions[0].time_after_create) == ("P90D", "P60D")
+    assert (kept.expires_in, kept.lifetime_actions[0].time_before_expiry) == ("P90D", "P30D")
     second = keys.rotate_key("orders")
     assert second.properties.expires_on - second.properties.created_on == timedelta(days=90)
     assert (second.key_operations, second.properties.tags) == (["sign", "verify"], {"a": "b"})
