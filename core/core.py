@@ -43,6 +43,7 @@ from holdfast.core.pipeline.postprocess import OnAcmeOrder, Postprocessor, add_l
 from holdfast.core.pipeline.probe import Probe
 from holdfast.core.pipeline.remote import RemoteCommitter, RemoteWritePath
 from holdfast.core.pipeline.role import NO_REPLICATION
+from holdfast.core.pipeline.scheduled_requests import ScheduledRequests
 from holdfast.core.pipeline.secondary import SecondaryWrites
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.pipeline.side_effects import SideEffectRunner
@@ -115,6 +116,7 @@ class Core:
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer)
         self.probe = Probe(self._intake, self._admission)
+        self.scheduled_requests = ScheduledRequests(self._intake, self._admission)
         self._slots = RequestSlots(self.inspector, settings.limits)
         guards.limits.add(self._slots.share)
 

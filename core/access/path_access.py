@@ -24,7 +24,7 @@ from holdfast.core.mounts.kv_paths import resolve_api_path
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import Caller, HandlerContext, Operation
+from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.restrictions import Restriction
@@ -35,7 +35,7 @@ from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import UNKNOWN, Subject
-from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, global_store, tokens_prefix
 from holdfast.core.tokens import roles as token_roles
 from holdfast.core.tokens.store import by_hash
 from holdfast.proto.errors import Fatal, PermissionDenied
@@ -233,7 +233,11 @@ class _Holders:
                 self._problems.append(f"{problem}: reading them raised {type(error).__name__}")
 
     async def _tokens(self) -> Candidates:
-        store = self._txn.view(tokens_prefix(self._scope))
+        for store in (self._txn.view(tokens_prefix(self._scope)), global_store.view_of(self._txn, self._scope)):
+            async for candidate in self._tokens_in(store):
+                yield candidate
+
+    async def _tokens_in(self, store: StorageView) -> Candidates:
         mounted = (await Routes.load(self._services, self._txn, self._scope)).table.auth_uuids
         async for token_hash in scan(store, "id"):
             token = await by_hash(store, token_hash, now=self._ctx.now, mounted=mounted)

@@ -24,7 +24,7 @@ from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.patterns import overlaps
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.templates import EntityPolicies
-from holdfast.core.tokens import ROOT_POLICY, TokenEntry, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, TokenEntry, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.storage.transaction import Transaction
@@ -124,7 +124,8 @@ async def load_entity(txn: Transaction, scope: Scope, entity_id: str) -> EntityP
 
 
 async def _look_up(services: Services, ctx: HandlerContext, txn: Transaction, scope: Scope) -> TokenEntry | None:
-    accessor, token, store = ctx.data["accessor"], ctx.data["token"], txn.view(tokens_prefix(scope))
+    accessor, token = ctx.data["accessor"], ctx.data["token"]
+    store = await global_store.find_store(txn, scope, accessor or token)
     mounted = (await Routes.load(services, txn, scope)).table.auth_uuids
     if (accessor or token).startswith(HASH_PREFIX):
         return None

@@ -14,10 +14,11 @@ mount); an initialization hook (a mount creates what it needs on first use).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import structlog
 
@@ -33,8 +34,10 @@ from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.hooks import PeriodicStep, hooks_by_type
 from holdfast.core.plugin.names import BATCH
-from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext
+from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext, deny_subrequest
+from holdfast.core.plugin.requester import Requester
 from holdfast.core.policy.passwords import generate_password
+from holdfast.core.request import Operation
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import FairQueue, Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -59,6 +62,8 @@ BACK_OFF_MAX = 64
 """The maximum backoff for a failing mount, in periods."""
 
 _TIMEOUT_S = 10.0
+
+RunSubrequest = Callable[[Scope, Requester, Operation, str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -90,6 +95,7 @@ class PeriodicWork:
     check_side_effects: raises Unavailable while this cluster must not change external systems.
     event: records an audit event, given its name and its data as keyword arguments.
     index: the index that the node's jobs share.
+    run_subrequest: `ScheduledRequests.run`.
     """
 
     def __init__(
@@ -104,7 +110,9 @@ class PeriodicWork:
         check_side_effects: Callable[[], None] = lambda: None,
         event: Callable[..., None] | None = None,
         index: MountIndex | None = None,
+        run_subrequest: RunSubrequest = deny_subrequest,
     ) -> None:
+        self._run_subrequest = run_subrequest
         self._event = event
         self._consensus = consensus
         known = ((Kind.SECRET, engines), (Kind.AUTH, methods))
@@ -276,6 +284,11 @@ class PeriodicWork:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
         effects: list[tuple[str, str]] = []
+
+        def extend_timeout(seconds: float) -> AbstractContextManager[None]:
+            timeout.reschedule(asyncio.get_running_loop().time() + seconds + PERIODIC_CALL_S)
+            return calling_for(mount.uuid, Tenant(scope.path, mount_path), seconds)
+
         context = PeriodicContext(
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
@@ -284,8 +297,10 @@ class PeriodicWork:
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
             audit=lambda effect, captures: effects.append((effect.name, mount_path + effect.path(captures))),
             vault_mode=await is_vault_mode(txn),
+            subrequest_as=partial(self._run_subrequest, scope),
+            extend_timeout=extend_timeout,
         )
-        async with asyncio.timeout(PERIODIC_CALL_S):
+        async with asyncio.timeout(PERIODIC_CALL_S) as timeout:
             work = step(context, txn.view(mount.records(scope)))
             with calling_for(mount.uuid, Tenant(scope.path, mount_path), PERIODIC_CALL_S):
                 more = bool(await checked_job(txn, work, self._runtime.on_inconsistent))

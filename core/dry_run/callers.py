@@ -18,7 +18,7 @@ from holdfast.core.namespaces import canonical
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import TokenType
 from holdfast.core.policy.templates import EntityPolicies, Subject
-from holdfast.core.tokens import AuthenticatedToken, TokenEntry, store
+from holdfast.core.tokens import AuthenticatedToken, TokenEntry, global_store, store
 from holdfast.storage.transaction import Transaction
 
 _ASSUMED_HASH = "0" * 64
@@ -57,7 +57,8 @@ async def find_callers(txn: Transaction, question: Mapping[str, Any], target: Sc
 
 async def _load_token(scope: Scope, accessor: str, txn: Transaction) -> AuthenticatedToken | None:
     """Return the token with an accessor, expired or not."""
-    view, mounted = txn.view(store.tokens_prefix(scope)), (await mount_table(txn, scope)).auth_uuids
+    view = await global_store.find_store(txn, scope, accessor)
+    mounted = (await mount_table(txn, scope)).auth_uuids
     token = await store.by_accessor(view, accessor, now=store.LONG_AGO, mounted=mounted)
     if token is None:
         return None

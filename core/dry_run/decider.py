@@ -24,7 +24,7 @@ from holdfast.core.policy.acl import AccessRequest, Decision, Source
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Request
-from holdfast.core.tokens import NOBODY, AuthenticatedToken, store
+from holdfast.core.tokens import NOBODY, AuthenticatedToken, global_store, store
 from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
@@ -202,7 +202,7 @@ async def _renewed_token(txn: Transaction, admitted: Admitted, *, is_stored: boo
     if route.path != "renew-accessor" or not ctx.data["accessor"]:
         return None
     scope = admitted.target.namespace_path.scope
-    view = txn.view(store.tokens_prefix(scope))
+    view = await global_store.find_store(txn, scope, ctx.data["accessor"])
     token = await store.by_accessor(view, ctx.data["accessor"], now=ctx.now, mounted=ctx.auth_mounts)
     return token and AuthenticatedToken(token.hash, token.entry, scope)
 

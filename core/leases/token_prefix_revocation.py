@@ -21,7 +21,7 @@ from holdfast.core.leases.token_prefix_scan import count_response, find_tokens, 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.tokens import revoked_prefixes
+from holdfast.core.tokens import global_store, revoked_prefixes
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import tokens_prefix
 from holdfast.storage import compatibility
@@ -63,7 +63,8 @@ async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> R
     revoked_prefixes.save(view, stored)
     txn.view(LEASES_PREFIX).put(f"{_PENDING}/{_name(ctx.scope)}", ctx.scope.path.encode())
     found = await find_tokens(txn, ctx.scope, lambda entry: revoked.covers(entry) and not before.covers(entry))
-    response = Response() if found is None else count_response(len(found))
+    global_count = await global_store.revoke_prefix(txn, ctx.scope, prefix)
+    response = Response() if found is None else count_response(len(found) + global_count)
     if stored == revoked:
         return response
 

@@ -46,7 +46,7 @@ from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import DecisionCache, Session, find_decision
 from holdfast.core.request import Operation, Request, Response
-from holdfast.core.tokens import AuthenticatedToken
+from holdfast.core.tokens import AuthenticatedToken, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -243,7 +243,7 @@ class Admission:
         lookup = self.batch.authenticate if token.startswith(BATCH_PREFIX) else tokens.authenticate
         scope = (await stored_namespaces(txn)).scope_of_token(token)
         mounted = (await mount_table(txn, scope)).auth_uuids
-        found = await lookup(txn.view(tokens.tokens_prefix(scope)), token, mounted=mounted, scope=scope)
+        found = await lookup(await global_store.find_store(txn, scope, token), token, mounted=mounted, scope=scope)
         if found is None:
             raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)  # raise, so that invalid tokens are never cached
         return found
@@ -480,16 +480,17 @@ class Admission:
         )
         trail, place = parent.target.call.trail, NamespacePath(parent.target.namespace_path.scope, path)
         try:
-            response = await self._run_subrequest(parent.target, parent.token, request, place)
+            response = await self.run_subrequest(parent.target, parent.token, request, place)
         except HoldfastError as error:
             await trail.note_subrequest(request, place, error)
             raise
         await trail.note_subrequest(request, place, response)
         return response.data or {}
 
-    async def _run_subrequest(
+    async def run_subrequest(
         self, target: Target, token: AuthenticatedToken, request: Request, place: NamespacePath
     ) -> Response:
+        """Authorize and run a read-only request in the transaction of `target`, without auditing it."""
         txn, operation = target.txn, request.operation
         access = access_request(request, place, token, operation, self.runtime.now())
         if not (decision := await self._check_policies(txn, token, access)).allowed:
@@ -510,9 +511,10 @@ class Admission:
             raise PermissionDenied(
                 "permission denied: a subrequest cannot supply the MFA or approval that a rule requires"
             )
-        written_bytes = txn.written_bytes
+        savepoint = txn.savepoint()
         response = await route.spec.handler(self.context_of(routed), view_of(txn, route))
-        if txn.written_bytes != written_bytes:
+        if txn.written_bytes != savepoint.written_bytes:
+            txn.roll_back(savepoint)  # the calling handler may catch the error and commit
             raise FailedPrecondition(
                 "the object that this request needs from another mount does not exist yet: create it first"
             )

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Protocol
+from typing import Any, Protocol
 
 from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.effects import Effect
+from holdfast.core.plugin.requester import Requester
+from holdfast.core.request import Operation
+from holdfast.proto.errors import PermissionDenied
 
 PERIOD_S_MIN = 10.0
 """The minimum interval of an engine's periodic task, in seconds. A shorter one is raised to this."""
@@ -19,6 +23,14 @@ PERIODIC_CALL_S = 10.0
 
 def _no_audit(effect: Effect, captures: Mapping[str, str]) -> None:
     """Implement `PeriodicContext.audit` for a context without an audit log."""
+
+
+SubrequestAs = Callable[[Requester, Operation, str, Mapping[str, Any]], Awaitable[Mapping[str, Any]]]
+
+
+async def deny_subrequest(*_request: object) -> Mapping[str, Any]:
+    """Implement `PeriodicContext.subrequest_as` for a context without a request path."""
+    raise PermissionDenied("permission denied: this task cannot call other mounts")
 
 
 @dataclass(frozen=True)
@@ -32,6 +44,8 @@ class PeriodicContext:
     make_password: generates a password from one of the namespace's password policies.
     audit: reports an effect on the object with these captures. The audit log records it once the step has committed.
     vault_mode: whether Vault mode is on.
+    subrequest_as: like `HandlerContext.subrequest`, under the current policies of the given requester.
+    extend_timeout: gives the calls in a `with` block this many seconds, in addition to the step's timeout.
     """
 
     now: datetime
@@ -41,6 +55,8 @@ class PeriodicContext:
     make_password: MakePassword = no_password
     audit: Callable[[Effect, Mapping[str, str]], None] = _no_audit
     vault_mode: bool = False
+    subrequest_as: SubrequestAs = deny_subrequest
+    extend_timeout: Callable[[float], AbstractContextManager[object]] = nullcontext
 
 
 class Periodic(Protocol):

@@ -58,7 +58,7 @@ from holdfast.core.policy.store import (
     policy_text,
 )
 from holdfast.core.policy.templates import EntityPolicies
-from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, tokens_prefix
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
@@ -474,7 +474,7 @@ async def _holder_by_accessor(ctx: HandlerContext, view: StorageView) -> _Policy
     accessor = ctx.data["accessor"]
     if not accessor:
         raise InvalidArgument("accessor is required: provide the accessor of a token", field="accessor")
-    store = _tree(view).view(tokens_prefix(ctx.scope))
+    store = await global_store.find_store(_tree(view), ctx.scope, accessor)
     return await _holder(ctx, view, await tokens.by_accessor(store, accessor, now=ctx.now, mounted=ctx.auth_mounts))
 
 

@@ -14,9 +14,9 @@ import msgspec
 from holdfast.common.random_text import random_text
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin import Boolean, HandlerContext, Response, StorageView
 from holdfast.core.plugin.records import find
-from holdfast.core.tokens import store, token_scope
+from holdfast.core.tokens import global_store, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.creation import create_token
 from holdfast.core.tokens.store import tokens_prefix
@@ -25,6 +25,13 @@ from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
 
 ID_PREFIX = "HFAK"
+
+GLOBAL_ID_PREFIX = "HFGK"
+"""Marks a key that works in every region, and is therefore in the replicated store (`global_store.py`)."""
+
+ALL_REGIONS = Boolean(
+    "Make the key valid in every replicated cluster, not only in this one. Requires no_parent and sudo.", default=False
+)
 
 SECRET_CHARS = 40
 """The length of a secret access key, as at AWS."""
@@ -69,7 +76,8 @@ async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: Ba
         raise InvalidArgument(
             "an access key requires a service token, because batch tokens cannot be revoked", field="type"
         )
-    view = token_scope.request_store(ctx, tree)
+    view = await token_scope.store_of_accessor(tree, ctx.scope, created.auth["accessor"])
+    prefix = GLOBAL_ID_PREFIX if global_store.is_global(created.auth["accessor"]) else ID_PREFIX
     token = await store.by_token(view, created.auth["client_token"], now=ctx.now, mounted=ctx.auth_mounts)
     assert token is not None, "the token was just created"
     name = store.access_key_name(token)
@@ -78,7 +86,7 @@ async def create_access_key(ctx: HandlerContext, tree: StorageView, *, batch: Ba
     view.put(f"access-key/{name}", msgspec.msgpack.encode(key))
     auth_fields = ("accessor", "policies", "lease_duration", "renewable", "entity_id")
     data = {
-        "access_key_id": f"{ID_PREFIX}{name}{'' if ctx.scope.is_root else ctx.scope.id}",
+        "access_key_id": f"{prefix}{name}{'' if ctx.scope.is_root else ctx.scope.id}",
         "secret_access_key": secret,
         **{field: created.auth[field] for field in auth_fields},
     }
@@ -91,10 +99,11 @@ async def signer_of(txn: Transaction, key_id: str) -> Signer | None:
     """
     namespaces = await stored_namespaces(txn)
     scope: Scope = namespaces.scope_of_token(f".{key_id[_ID_CHARS:]}")
-    name = key_id.removeprefix(ID_PREFIX)[: store.ACCESS_KEY_NAME_CHARS]
-    if not (key_id.startswith(ID_PREFIX) and name.isascii() and name.isalnum()):
+    name = key_id[len(ID_PREFIX) : _ID_CHARS]
+    if not (key_id.startswith((ID_PREFIX, GLOBAL_ID_PREFIX)) and name.isascii() and name.isalnum()):
         return None
-    key = await find(txn.view(tokens_prefix(scope)), f"access-key/{name}", AccessKey)
+    view = txn.view(tokens_prefix(scope)) if key_id.startswith(ID_PREFIX) else global_store.view_of(txn, scope)
+    key = await find(view, f"access-key/{name}", AccessKey)
     return (
         None if key is None else Signer(secret=key.secret, token=key.token, namespace=scope.path, period_s=key.period_s)
     )

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.forms import Metadata, Policies
 from holdfast.core.plugin.helpers.token_params import type_of
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
-from holdfast.core.tokens import roles, store, token_scope
+from holdfast.core.tokens import global_store, roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
 from holdfast.core.tokens.roles import TokenRole
@@ -113,6 +113,8 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
     identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
     if entry.type == TokenType.BATCH:
         token = batch.seal(entry, ctx.scope)
+    elif ctx.data.get("all_regions"):
+        token, entry = await global_store.create(ctx, tree, entry)
     else:
         if chosen := ctx.data["id"]:
             await _check_id(ctx, view, parent, chosen)

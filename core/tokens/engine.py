@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -38,8 +39,8 @@ from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.shares.queue import Tenant
-from holdfast.core.tokens import store, token_scope
-from holdfast.core.tokens.access_keys import create_access_key
+from holdfast.core.tokens import global_store, store, token_scope
+from holdfast.core.tokens.access_keys import ALL_REGIONS, create_access_key
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
@@ -215,7 +216,11 @@ class TokenEngine:
             ),
             PathSpec(
                 "access-key",
-                {Operation.UPDATE: create_key},
+                {
+                    Operation.UPDATE: dataclasses.replace(
+                        create_key, fields={**CREATE_FIELDS, "all_regions": ALL_REGIONS}
+                    )
+                },
                 "Creates an access key ID and secret for the AWS API.",
                 tree=True,
             ),
@@ -271,7 +276,11 @@ class TokenEngine:
             _update_path("revoke-self", _revoke_self, "Revoke the calling token and its children.", {}, tree=True),
             _update_path("revoke", _revoke, "Revoke a token and its children.", _TOKEN),
             _update_path(
-                "revoke-accessor", _revoke_accessor, "Revoke the token with an accessor, and its children.", _ACCESSOR
+                "revoke-accessor",
+                _revoke_accessor,
+                "Revoke the token with an accessor, and its children.",
+                _ACCESSOR,
+                tree=True,
             ),
             _update_path(
                 "revoke-orphan", _revoke_orphan, "Revoke a token and make its children orphans.", _TOKEN, sudo=True
@@ -283,6 +292,7 @@ class TokenEngine:
                 },
                 "The accessors of all tokens.",
                 sudo=True,
+                tree=True,
             ),
             _update_path(
                 "tidy",
@@ -297,7 +307,7 @@ class TokenEngine:
         return with_effects(paths, _EFFECTS)
 
     async def _renew_self(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        view = token_scope.caller_store(ctx, tree)
+        view = await token_scope.store_of_accessor(tree, ctx.caller.scope, ctx.caller.accessor)
         token = await self._renewable(ctx, tree, ctx.caller.scope, await _calling_token(ctx, view))
         identity = await token_scope.entity_of(ctx.caller.scope, tree, token.entry)  # a renewal may change its groups
         return _apply_renewal(ctx, view, token, identity[1])
@@ -308,7 +318,7 @@ class TokenEngine:
         return _apply_renewal(ctx, view, token, (await token_scope.entity_of(ctx.scope, tree, token.entry))[1])
 
     async def _renew_accessor(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        view = token_scope.request_store(ctx, tree)
+        view = await token_scope.store_of_accessor(tree, ctx.scope, ctx.data["accessor"])
         token = await self._renewable(ctx, tree, ctx.scope, await _token_from_accessor(ctx, view))
         return _apply_renewal(ctx, view, token, (await token_scope.entity_of(ctx.scope, tree, token.entry))[1])
 
@@ -371,7 +381,8 @@ async def lookup_self(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 async def _lookup_accessor(ctx: HandlerContext, tree: StorageView) -> Response:
-    entry = (await _token_from_accessor(ctx, token_scope.request_store(ctx, tree))).entry
+    view = await token_scope.store_of_accessor(tree, ctx.scope, ctx.data["accessor"])
+    entry = (await _token_from_accessor(ctx, view)).entry
     return _to_response(ctx, entry, *await token_scope.entity_of(ctx.scope, tree, entry))
 
 
@@ -401,8 +412,10 @@ async def _revoke(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-async def _revoke_accessor(ctx: HandlerContext, view: StorageView) -> Response:
-    await store.revoke(view, await _token_from_accessor(ctx, view))
+async def _revoke_accessor(ctx: HandlerContext, tree: StorageView) -> Response:
+    view = await token_scope.store_of_accessor(tree, ctx.scope, ctx.data["accessor"])
+    revoke = global_store.revoke if global_store.is_global(ctx.data["accessor"]) else store.revoke
+    await revoke(view, await _token_from_accessor(ctx, view))
     return Response()
 
 
@@ -411,13 +424,26 @@ async def _revoke_orphan(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-async def _accessors(ctx: HandlerContext, view: StorageView) -> Response:
+async def _scan_accessors(ctx: HandlerContext, tree: StorageView) -> AsyncGenerator[str, None]:
+    """Yield the accessors that follow the request's cursor: this cluster's, and then the replicated ones."""
+    assert isinstance(tree, Transaction)
+    after = ctx.data["after"]
+    if not global_store.is_global(after):
+        async for accessor in store.accessors(token_scope.request_store(ctx, tree), after):
+            yield accessor
+        after = ""
+    if await global_store.is_initialized(view := global_store.view_of(tree, ctx.scope)):
+        async for accessor in store.accessors(view, after):
+            yield accessor
+
+
+async def _accessors(ctx: HandlerContext, tree: StorageView) -> Response:
     """List the token accessors.
 
     They are in storage order on every protocol, and Vault does not sort them either. Sorting would require reading
     every token for each page.
     """
-    page = await read_page(store.accessors(view, ctx.data["after"]), ctx.data["limit"])
+    page = await read_page(_scan_accessors(ctx, tree), ctx.data["limit"])
     if not page.keys and not ctx.data["after"]:
         raise NotFound("there are no tokens")
     return Response(data={"keys": page.keys}, warnings=page.warnings)

@@ -107,6 +107,8 @@ class Server:
     url: str
     ca_pem: str = field(default="", repr=False)
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    idle_s: float | None = None
+    """Replaces STEP_S for a server that may work for longer before it responds."""
 
     def ask(
         self,
@@ -135,7 +137,7 @@ class Server:
             response = http_calls.request(
                 method,
                 f"{parts.scheme}://{parts.netloc}{parts.path.rstrip('/')}{path}",
-                limits=http.Limits(until.remaining_s(), BYTES_MAX, STEP_S),
+                limits=http.Limits(until.remaining_s(), BYTES_MAX, self.idle_s or STEP_S),
                 body=None if body is None else sent.encode(),
                 headers=headers,
                 tls=trust_of(self.ca_pem, "ca"),

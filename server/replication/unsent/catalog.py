@@ -251,6 +251,7 @@ _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),
     "password-policy": ("policy", "sys/policies/password/{path}"),
     "identity": ("identity", "identity/"),
+    "access-keys": ("system", "auth/token/access-key/"),
     "namespace": ("system", "sys/namespaces/{first}"),
     "cubbyhole": ("system", "cubbyhole/{first}"),
     "wrapping": ("system", "sys/wrapping/{first}"),

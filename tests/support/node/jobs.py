@@ -73,6 +73,7 @@ class LeaderJobs:
             self._node.consensus,
             engines=self._engines,
             methods={},
+            run_subrequest=self._node.core.scheduled_requests.run,
             barrier=self._node.open_barrier,
             runtime=self._runtime,
             **options,
