@@ -177,7 +177,7 @@ class Node:
         self._plugin_host = PluginHost(
             binary_plugins.settings(config), read=self._read_plaintext, check=self._check_plugins_may_run
         )
-        self._plugins = plugins.load(config.plugins, self._hsm, self._plugin_host)
+        self._plugins = plugins.load(config.plugins, self._hsm, self._plugin_host, config.aws.arn_of_path)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
         """Resolved when the node must stop immediately (fail-stop)."""
         self._is_stopping = False
@@ -294,6 +294,7 @@ class Node:
             event=self._auditing.event,
             plugin_host=self._plugin_host,
             settings=core_settings(self._config),
+            run_subrequest=lambda *request: self._core.scheduled_requests.run(*request),  # built later
             cluster_id=lambda: self._seal.status().cluster_id,
             runtime=self._runtime,
         )

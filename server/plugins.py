@@ -34,6 +34,7 @@ from holdfast.engines.database.drivers import Connections
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.engines.kv.engine import KvEngine
+from holdfast.engines.kv.rotation.runner import BuildArn
 from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.rabbitmq import RabbitmqEngine
@@ -45,7 +46,7 @@ from holdfast.server.config import ConfigError
 from holdfast.server.plugin_certificates import VerifyingMethod
 
 ENGINES: tuple[Callable[[], Engine], ...] = (
-    lambda: KvEngine(Connections()),
+    KvEngine,
     TransitEngine,
     TransformEngine,
     TotpEngine,
@@ -79,14 +80,18 @@ PLUGINS_MAX = 64
 _TYPE = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
 
 
-def load(names: Sequence[str], hsm: Hsm | None = None, host: PluginHost | None = None) -> Sequence[Plugin]:
+def load(
+    names: Sequence[str], hsm: Hsm | None = None, host: PluginHost | None = None, build_arn: BuildArn | None = None
+) -> Sequence[Plugin]:
     """Return the built-in engines followed by the configured plug-ins. Raises ConfigError for the field "plugins[n]".
 
     names: "module:attribute" of an engine, or of a callable without arguments that returns one.
     hsm: the HSM for non-exportable keys, if configured.
     host: runs binary database plug-ins.
+    build_arn: returns the ARN of a KV secret in this cluster.
     """
     arguments: Mapping[object, tuple[Any, ...]] = {
+        KvEngine: (Connections(), build_arn),
         TransitEngine: (hsm,),
         PkiEngine: (hsm,),
         DatabaseEngine: (Connections(host=host),),

@@ -13,7 +13,7 @@ from holdfast.core.assembly import Settings
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.mount_index import MountIndex
-from holdfast.core.background.periodic import PeriodicWork
+from holdfast.core.background.periodic import PeriodicWork, RunSubrequest
 from holdfast.core.background.usage import UsageSurvey
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import BinaryEngine
@@ -45,6 +45,7 @@ class Upkeep:
         plugin_host: PluginHost,
         settings: Settings,
         cluster_id: Callable[[], str],
+        run_subrequest: RunSubrequest,
         runtime: Runtime,
     ) -> None:
         self._replication = replication
@@ -74,6 +75,7 @@ class Upkeep:
             secondary=replication.is_secondary,
             check_side_effects=replication.fence.check_side_effects,
             event=event,
+            run_subrequest=run_subrequest,
             index=index,
         )
         self._housekeeper = Housekeeper(

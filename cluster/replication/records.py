@@ -126,6 +126,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     nodes: cluster addresses by node ID.
     public_key: the key that the keyring's wrapping key is encrypted to after a root key rotation; empty until the
         cluster has stored it.
+    region: its `aws.region`. It is only displayed, so older releases may drop it.
     """
 
     cluster_id: str
@@ -133,6 +134,7 @@ class Site(msgspec.Struct, frozen=True, kw_only=True):
     authority: str
     nodes: Mapping[str, str]
     public_key: bytes = b""
+    region: str = ""
 
 
 class Filter(msgspec.Struct, frozen=True, kw_only=True):

@@ -65,6 +65,7 @@ class Replication:
     authority: the PEM CA certificate of this cluster's nodes.
     on_change: called after each change of the replication state.
     on_failure: passed to LeaderLoop.
+    region: reported to the other clusters.
     """
 
     def __init__(
@@ -77,8 +78,10 @@ class Replication:
         on_failure: Callable[[str], None],
         runtime: Runtime,
         folder_queues: FolderQueues | None = None,
+        region: str = "",
     ) -> None:
         self._raft = raft
+        self._region = region
         self._network = network = IsolatedNetwork(network, self.in_drill)
         self._authority = authority
         self._on_change = on_change
@@ -170,6 +173,7 @@ class Replication:
             authority=self._authority,
             nodes={member.node_id: member.cluster_address for member in members},
             public_key=b"" if public_key is None else public_key.value,
+            region=self._region,
         )
 
     def set_authority(self, authority: str) -> None:

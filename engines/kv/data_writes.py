@@ -20,6 +20,7 @@ from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.details import secret_details, select_version, version_details
 from holdfast.engines.kv.effects import authorize_metadata_changes
 from holdfast.engines.kv.fields import secret_data, settings
+from holdfast.engines.kv.key_change import reencrypt_staged
 from holdfast.engines.kv.merge import merge_patch
 from holdfast.engines.kv.records import (
     load_for_update,
@@ -159,16 +160,20 @@ async def _add_version(
     number = changed.newest
     if data.get("tags") is not None:
         changed = changed.with_tags(number, data["tags"])
+    record = await transit_encrypt(ctx.subrequest, secret.key, content.stored)
+    warnings: tuple[str, ...] = ()
+    if data.get("settings") and data["settings"]["key"] is not None:
+        changed, warnings = await reencrypt_staged(ctx, view, changed, len(record))
     operation = "create" if before is None else ctx.operation.value
     store(ctx, view, before, attributed(ctx, changed, operation, created=number))
-    view.put(version_data_key(secret, number), await transit_encrypt(ctx, secret.key, content.stored))
+    view.put(version_data_key(secret, number), record)
     await prune(view, ctx.fields["path"], secret, dropped, mount, ctx.now)
-    return _write_response(ctx, changed, number)
+    return _write_response(ctx, changed, number, warnings)
 
 
-def _write_response(ctx: HandlerContext, secret: Secret, number: int) -> Response:
+def _write_response(ctx: HandlerContext, secret: Secret, number: int, warnings: tuple[str, ...] = ()) -> Response:
     if ctx.data.get("details"):
-        return Response(data={**version_details(secret, number), "secret": secret_details(secret)})
+        return Response(data={**version_details(secret, number), "secret": secret_details(secret)}, warnings=warnings)
     response = version_metadata(secret, number)
     name = ctx.data.get("version_id", "")
-    return Response(data={**response, "version_id": name} if name else response)
+    return Response(data={**response, "version_id": name} if name else response, warnings=warnings)

@@ -70,6 +70,8 @@ def secret_details(secret: Secret) -> dict[str, Any]:
         "replicas": list(secret.replicas),
         "key": secret.key,
         **({"key_id": secret.key_id} if secret.key_id else {}),
+        **({"replica_key_ids": secret.replica_key_ids} if secret.replica_key_ids else {}),
+        **({"had_tags": True} if secret.had_tags else {}),
         "tags": secret.custom_metadata,
         "current_version": secret.current,
         "stages": _stages(secret),
@@ -97,6 +99,7 @@ def version_details(secret: Secret, number: int) -> dict[str, Any]:
         "expires": _time(attributes.expires),
         "content_type": attributes.content_type,
         "tags": secret.tags_of(number),
+        **({"key": version.key} if version.key else {}),
     }
 
 

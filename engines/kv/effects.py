@@ -7,7 +7,7 @@ from typing import Any
 
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.effects import Check, Effect, Via
-from holdfast.engines.kv.fields import SETTINGS
+from holdfast.engines.kv.fields import DISPLAYED_SETTINGS, SETTINGS
 from holdfast.engines.kv.secret import Secret
 
 _UPDATE_METADATA, _PATCH_METADATA = "update metadata/{path...}", "patch metadata/{path...}"
@@ -161,5 +161,8 @@ async def authorize_metadata_changes(ctx: HandlerContext, secret: Secret | None,
 def _metadata_parameters(ctx: HandlerContext) -> dict[str, Any]:
     """Return the request's settings and tags, as parameters of metadata/<path>."""
     source = ctx.data.get("settings") or ctx.data
-    sent = {**{name: source.get(name) for name in SETTINGS if name != "key_id"}, "tags": ctx.data.get("tags")}
+    sent = {
+        **{name: source.get(name) for name in SETTINGS if name not in DISPLAYED_SETTINGS},
+        "tags": ctx.data.get("tags"),
+    }
     return {name: value for name, value in sent.items() if value is not None}

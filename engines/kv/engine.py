@@ -90,7 +90,7 @@ from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.engines.kv.rotation.databases import Databases
 from holdfast.engines.kv.rotation.paths import ROTATION_PATHS
 from holdfast.engines.kv.rotation.random_password import RULES, random_password
-from holdfast.engines.kv.rotation.runner import rotate_due
+from holdfast.engines.kv.rotation.runner import BuildArn, Services, rotate_due
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.snapshot_import import UNVERSIONED_IMPORT_PATH, VERSIONED_IMPORT_PATH
 from holdfast.engines.kv.unversioned import UnversionedEngine
@@ -110,6 +110,7 @@ class KvEngine:
     """The engine for versioned secrets. All state is in the storage view.
 
     databases: changes database passwords during rotation.
+    build_arn: returns the ARN that a rotation function receives.
     """
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
@@ -120,8 +121,8 @@ class KvEngine:
     period_s = PERIOD_S
     work_folders = (DUE, PURGE)
 
-    def __init__(self, databases: Databases | None = None) -> None:
-        self._databases = databases
+    def __init__(self, databases: Databases | None = None, build_arn: BuildArn | None = None) -> None:
+        self._services = Services(databases, build_arn)
 
     @property
     def type(self) -> str:
@@ -132,7 +133,7 @@ class KvEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Rotate secrets that are due, and purge deleted secrets whose recovery window has expired."""
-        return await rotate_due(context, view, self._databases) or await purge_due(context, view)
+        return await rotate_due(context, view, self._services) or await purge_due(context, view)
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report resource policies that a write would now reject."""

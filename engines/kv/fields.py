@@ -132,7 +132,7 @@ SETTINGS: Mapping[str, Field] = {
     "custom_metadata": CUSTOM_METADATA,
     "description": Text("A human-readable description of the secret.", default=None, bytes_max=8192),
     "key": Text(
-        'A transit key that additionally encrypts new versions, such as "transit/shop". Empty for none.',
+        'A transit key that additionally encrypts new and staged versions, such as "transit/shop". Empty for none.',
         default=None,
         pattern=r"[^\x00-\x1f]+/[^/\x00-\x1f]+",
         rule="a mount path, a slash and a key name",
@@ -145,7 +145,15 @@ SETTINGS: Mapping[str, Field] = {
         default=None,
         count_max=REPLICAS_MAX,
     ),
+    "replica_key_ids": Metadata(
+        "With `replicas`: the KmsKeyId that AWS clients see for each replica. It has no effect.",
+        count_max=REPLICAS_MAX,
+        value_bytes_max=2048,
+    ),
 }
+
+DISPLAYED_SETTINGS = ("key_id", "replica_key_ids")
+"""The settings that only annotate another setting for AWS clients."""
 
 SETTINGS_PATCH: Mapping[str, Field] = {
     **SETTINGS,

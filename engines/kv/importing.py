@@ -119,7 +119,9 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
         version = Version(created, entry["deletion_time"], entry["destroyed"], name, form, key=secret.key)
         earlier, (secret, dropped) = secret, secret.with_version(number, version, mount)
         if content is not None:
-            view.put(version_data_key(secret, number), await transit_encrypt(ctx, secret.key, content.stored))
+            view.put(
+                version_data_key(secret, number), await transit_encrypt(ctx.subrequest, secret.key, content.stored)
+            )
         await prune(view, ctx.fields["path"], earlier, dropped, mount, ctx.now)
     if ctx.data["stages"] is not None:
         secret = _with_stages(secret, ctx.data["stages"])

@@ -10,6 +10,7 @@ from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
 from holdfast.engines.kv.effects import AWS_ACTIONS, DESCRIBE, authorize_metadata_changes
 from holdfast.engines.kv.fields import MOUNT_SETTINGS, merge_custom_metadata, settings
+from holdfast.engines.kv.key_change import reencrypt_staged
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.records import (
     CONFIG,
@@ -66,10 +67,15 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     check_exists(ctx.data["exists"], before)
     await authorize_metadata_changes(ctx, before)
     secret = before or new_secret(ctx)
+    warnings: tuple[str, ...] = ()
     if changes or before is None:
         secret = secret.with_settings(**changes)
+        if "key" in changes:
+            secret, warnings = await reencrypt_staged(ctx, view, secret)
         store(ctx, view, before, secret)
-    return Response(data=details_in_list(secret)) if ctx.data["details"] else _settings_response(ctx)
+    if ctx.data["details"]:
+        return Response(data=details_in_list(secret), warnings=warnings)
+    return _settings_response(ctx, warnings)
 
 
 async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
@@ -79,9 +85,13 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     changes = settings(ctx.data) | {"custom_metadata": merge_custom_metadata(ctx.data, secret)}
     await authorize_metadata_changes(ctx, secret, _PATCH_ADVICE)
+    warnings: tuple[str, ...] = ()
     if any(change is not None for change in changes.values()):
-        store(ctx, view, secret, secret.with_settings(**changes))
-    return _settings_response(ctx)
+        changed = secret.with_settings(**changes)
+        if changed.key != secret.key:  # only then was the caller authorized to change the key
+            changed, warnings = await reencrypt_staged(ctx, view, changed)
+        store(ctx, view, secret, changed)
+    return _settings_response(ctx, warnings)
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
@@ -102,7 +112,7 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
     return _settings_response(ctx)
 
 
-def _settings_response(ctx: HandlerContext) -> Response:
-    if (ctx.data["max_versions"] or 0) <= MAX_VERSIONS_LIMIT:
-        return _EMPTY_RESPONSE
-    return Response(warnings=(f"max_versions is stored, but a secret retains at most {MAX_VERSIONS_LIMIT:,} versions",))
+def _settings_response(ctx: HandlerContext, warnings: tuple[str, ...] = ()) -> Response:
+    if (ctx.data["max_versions"] or 0) > MAX_VERSIONS_LIMIT:
+        warnings += (f"max_versions is stored, but a secret retains at most {MAX_VERSIONS_LIMIT:,} versions",)
+    return Response(warnings=warnings) if warnings else _EMPTY_RESPONSE

@@ -136,7 +136,7 @@ async def remove(view: StorageView, path: str, secret: Secret, now: datetime) ->
         view.delete(purge_index_key(secret, secret.purged))
     if secret.guarded:
         view.delete(f"policy/{secret.id}")
-    if secret.rotates:
+    if await view.get(f"rotation/{secret.id}") is not None:
         view.delete(f"rotation/{secret.id}")
 
 
@@ -200,7 +200,7 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
         form = Form(version.form)
     except ValueError:
         raise NewerRecord("a version's data has an unsupported format: upgrade this node", record) from None
-    content = Content(form, await transit_decrypt(ctx, version.key, record))
+    content = Content(form, await transit_decrypt(ctx.subrequest, version.key, record))
     if form is Form.OBJECT and not _is_plain_json(content.stored):
         await _parse(content)
     return content

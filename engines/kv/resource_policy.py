@@ -3,7 +3,7 @@
 policy/<secret id>   the policy document, if the secret has one
 
 Only the token's own policies grant access; Allow statements add nothing. Deny statements apply in every protocol, to
-all tokens except those with the root policy. A policy that cannot be enforced is rejected when it is written.
+all tokens except those with the root policy. A denial that cannot be enforced is rejected when it is written.
 """
 
 from __future__ import annotations
@@ -25,6 +25,11 @@ MALFORMED_POLICY = {"kind": "malformed_policy"}
 _SERVICE = "secretsmanager:"
 _VERSIONS = ("2012-10-17", "2008-10-17")
 _STATEMENT_ELEMENTS = frozenset(("Sid", "Effect", "Principal", "NotPrincipal", "Action", "NotAction", "Resource"))
+_ALLOW_ELEMENTS = frozenset(("Condition", "NotResource"))
+_PRINCIPAL_KINDS = frozenset(("AWS", "Service", "Federated", "CanonicalUser"))
+_NARROWING_OPERATORS = frozenset(("StringEquals", "StringEqualsIgnoreCase", "ArnEquals"))
+_NARROWING_KEYS = ("aws:principalaccount", "aws:principalarn", "aws:principalorg", "aws:source")
+"""The prefixes of the condition keys that restrict a grant to known callers."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -129,26 +134,37 @@ def parse_new_statements(text: str) -> Sequence[Mapping[str, Any]]:
 
 
 def _check(statement: Mapping[str, Any]) -> None:
-    if not statement.keys() <= _STATEMENT_ELEMENTS:
-        raise _malformed(
-            f"supports only these statement elements: {', '.join(sorted(_STATEMENT_ELEMENTS))}."
-            " Conditions are not supported"
-        )
+    if not statement.keys() <= _STATEMENT_ELEMENTS | _ALLOW_ELEMENTS:
+        known = ", ".join(sorted(_STATEMENT_ELEMENTS | _ALLOW_ELEMENTS))
+        raise _malformed(f"supports only these statement elements: {known}")
     if statement.get("Effect") not in ("Allow", "Deny"):
         raise _malformed("must have an Effect of Allow or Deny in each statement")
     if ("Principal" in statement) == ("NotPrincipal" in statement) or ("Action" in statement) == (
         "NotAction" in statement
     ):
         raise _malformed("must name principals and actions in each statement")
-    for field in ("Action", "NotAction", "Resource"):
+    for field in ("Action", "NotAction", "Resource", "NotResource"):
         if field in statement and not _as_string_list(statement[field]):
             raise _malformed(f"must have a string or a list of strings as {field}")
     principal = statement.get("Principal", statement.get("NotPrincipal"))
     named = principal == "*" or (
-        isinstance(principal, dict) and principal.keys() == {"AWS"} and _as_string_list(principal["AWS"])
+        isinstance(principal, dict)
+        and principal
+        and all(kind in _PRINCIPAL_KINDS and _as_string_list(names) for kind, names in principal.items())
     )
     if not named:
         raise _malformed('must name principals as "*" or {"AWS": …}')
+    condition = statement.get("Condition", {})
+    if not isinstance(condition, dict) or not all(isinstance(tests, dict) for tests in condition.values()):
+        raise _malformed("must have an object of operators as Condition")
+    if statement["Effect"] == "Deny" and not is_enforceable(statement):
+        raise _malformed("cannot enforce a Deny statement with a Condition, a NotResource or other principals than AWS")
+
+
+def is_enforceable(statement: Mapping[str, Any]) -> bool:
+    """Return whether a statement has only elements that Holdfast evaluates. An Allow may have others."""
+    principal = statement.get("Principal", statement.get("NotPrincipal"))
+    return statement.keys() <= _STATEMENT_ELEMENTS and (principal == "*" or principal.keys() == {"AWS"})
 
 
 def _check_denial(statement: Mapping[str, Any]) -> None:
@@ -174,12 +190,21 @@ def _as_string_list(value: Any) -> list[str]:
 
 def _principals(statement: Mapping[str, Any]) -> list[str]:
     principal = statement.get("Principal", statement.get("NotPrincipal"))
-    return ["*"] if principal == "*" else _as_string_list(principal["AWS"])
+    return ["*"] if principal == "*" else [name for names in principal.values() for name in _as_string_list(names)]
 
 
 def is_public(statement: Mapping[str, Any]) -> bool:
     """Return whether the statement grants public access."""
-    return statement["Effect"] == "Allow" and ("NotPrincipal" in statement or "*" in _principals(statement))
+    is_narrowed = any(
+        operator in _NARROWING_OPERATORS and key.lower().startswith(_NARROWING_KEYS) and "*" not in str(values)
+        for operator, tests in statement.get("Condition", {}).items()
+        for key, values in tests.items()
+    )
+    return (
+        statement["Effect"] == "Allow"
+        and not is_narrowed
+        and ("NotPrincipal" in statement or "*" in _principals(statement))
+    )
 
 
 def denies(statements: Sequence[Mapping[str, Any]], action: str, caller: Caller) -> bool:

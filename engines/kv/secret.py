@@ -82,12 +82,15 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     custom_metadata: also the tags of versions that have none of their own.
     stages: the labels that differ from the implicit ones (`stages.to_store`).
     changed: the time of the last change other than a new version.
-    rotates: whether the secret has a rotation record (`rotation/state.py`).
+    rotates: whether a rotation may have moved its labels. Whether one is configured is known only from its record
+        (`rotation/state.py`), although releases up to 0.4.0 look for that only if this is set.
     promised: the version id reserved by a rotation in progress, or "".
     key: the transit key ("<mount>/<name>") that additionally encrypts new versions, or "".
     key_id: the name by which an AWS client selected `key`. It is only displayed, so older releases may drop it.
     guarded: whether the secret has a resource policy (`resource_policy.py`).
     replicas: the clusters that AWS clients requested replication to.
+    replica_key_ids: the KmsKeyId that AWS clients gave for each replica. It is only displayed, like `key_id`.
+    had_tags: set when the last tag is removed, after which AWS shows an empty list. It is only displayed.
     arrived: when a move or copy put the secret at its path. Only a restore reads it, so older releases may drop it.
     attribution: who changed the secret (`attribution.py`). It is only displayed, so older releases may drop it.
     deleted, purged: when the whole secret was deleted and when it will be purged; None if it is not deleted.
@@ -112,6 +115,8 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
     key_id: str | msgspec.UnsetType = msgspec.UNSET
     guarded: bool = False
     replicas: tuple[str, ...] = ()
+    replica_key_ids: dict[str, str] | msgspec.UnsetType = msgspec.UNSET
+    had_tags: bool | msgspec.UnsetType = msgspec.UNSET
     arrived: datetime | msgspec.UnsetType = msgspec.UNSET
     attribution: bytes | msgspec.UnsetType = msgspec.UNSET
     deleted: datetime | None = None
@@ -244,6 +249,10 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         version = msgspec.structs.replace(self.versions[number], attributes=attributes)
         return self._with_versions({number: version})
 
+    def with_version_key(self, number: int, key: str) -> Secret:
+        """Return the secret with the transit key of a version that was re-encrypted."""
+        return self._with_versions({number: msgspec.structs.replace(self.versions[number], key=key)})
+
     def with_tags(self, number: int, tags: Mapping[str, str]) -> Secret:
         """Return the secret with one version's tags replaced.
 
@@ -302,6 +311,7 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         custom_metadata: Mapping[str, str] | None = None,
         description: str | None = None,
         replicas: tuple[str, ...] | None = None,
+        replica_key_ids: Mapping[str, str] | None = None,
         key: str | None = None,
         key_id: str | None = None,
     ) -> Secret:
@@ -310,7 +320,13 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         As in Vault, a lower `max_versions` takes effect on the next write, and `updated` remains the time of the newest
         version.
         """
+        key_ids = self.replica_key_ids or {}
+        if replicas is not None:
+            merged = {**key_ids, **(replica_key_ids or {})}
+            key_ids = {region: merged[region] for region in replicas if merged.get(region)}
         return self._replace(
+            replica_key_ids=key_ids or msgspec.UNSET,
+            had_tags=True if self.custom_metadata and custom_metadata == {} else self.had_tags,
             max_versions=self.max_versions if max_versions is None else max_versions,
             cas_required=self.cas_required if cas_required is None else cas_required,
             delete_version_after_s=(

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 from holdfast.core.plugin import Field, HandlerContext, Operation, Response, StorageView, Text
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
+from holdfast.core.plugin.requester import requester_of
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.bulk import (
     PAGE,
@@ -192,7 +193,7 @@ class _Transfer:
         if not self._moves and await self._is_copied(source, secret, destination, transferred):
             return {**result, "status": "unchanged"}
         await self._authorize_creation(destination, transferred, contents)
-        rotation = await load_rotation(self._source.view, secret) if secret.id else None
+        rotation = await load_rotation(self._source.view, secret)
         await self._authorize_resource_policy(source, destination, secret)
         deletion = await self._authorize_removal(source, destination, secret, rotation) if self._moves else None
         with self._within_one_write(len(contents)):
@@ -354,6 +355,7 @@ class _Transfer:
         moved = await self._write(source, destination, secret, transferred)
         await copy_access_date(old, secret, new, moved)
         if rotation is not None:
+            rotation = replace(rotation, requester=requester_of(self._ctx))
             save_rotation(new, moved.id, None, _with_path(rotation, destination, secret, moved))
 
     async def _notes(self, rotation: Rotation | None) -> list[str]:

@@ -7,31 +7,32 @@ from __future__ import annotations
 
 import base64
 
-from holdfast.core.plugin import HandlerContext, Operation
+from holdfast.core.plugin import Operation
+from holdfast.core.plugin.contract import Subrequest
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
-_KEY_ERRORS = (FailedPrecondition, InvalidArgument, NotFound)
+KEY_ERRORS = (FailedPrecondition, InvalidArgument, NotFound)
 """The exact error classes that indicate a missing or unusable key."""
 
 
-async def transit_encrypt(ctx: HandlerContext, key: str, data: bytes) -> bytes:
+async def transit_encrypt(subrequest: Subrequest, key: str, data: bytes) -> bytes:
     """Encrypt data with the transit key "<mount>/<name>". Return it unchanged if `key` is empty."""
-    return await _call_transit(ctx, "encrypt", key, "plaintext", data) if key else data
+    return await _call_transit(subrequest, "encrypt", key, "plaintext", data) if key else data
 
 
-async def transit_decrypt(ctx: HandlerContext, key: str, record: bytes) -> bytes:
+async def transit_decrypt(subrequest: Subrequest, key: str, record: bytes) -> bytes:
     """Decrypt a record with the transit key "<mount>/<name>". Return it unchanged if `key` is empty."""
-    return await _call_transit(ctx, "decrypt", key, "ciphertext", record) if key else record
+    return await _call_transit(subrequest, "decrypt", key, "ciphertext", record) if key else record
 
 
-async def _call_transit(ctx: HandlerContext, what: str, key: str, field: str, data: bytes) -> bytes:
+async def _call_transit(subrequest: Subrequest, what: str, key: str, field: str, data: bytes) -> bytes:
     mount, _, name = key.rpartition("/")
     encrypts = what == "encrypt"
     payload = base64.b64encode(data).decode() if encrypts else data.decode()
     try:
-        response = await ctx.subrequest(Operation.UPDATE, f"{mount}/{what}/{name}", {field: payload})
-    except _KEY_ERRORS as error:
-        if type(error) not in _KEY_ERRORS:
+        response = await subrequest(Operation.UPDATE, f"{mount}/{what}/{name}", {field: payload})
+    except KEY_ERRORS as error:
+        if type(error) not in KEY_ERRORS:
             raise
         raise type(error)(
             f"the secret's transit key is missing or cannot {what}: {error.message}",

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 import msgspec
+import structlog
 
 from holdfast.core.request import Operation, Request, Response
 from holdfast.engines.kv.details import VERSION
@@ -26,6 +27,8 @@ Handle = Callable[[Request], Awaitable[Response]]
 
 _BOM = b"\xef\xbb\xbf"
 
+log = structlog.stdlib.get_logger(__name__)
+
 
 class Account:
     """The context of one AWS Secrets Manager request, through which its operation calls core.
@@ -44,6 +47,14 @@ class Account:
         self._body = body
         self.places = places
         self.now = now
+        self.warnings: list[str] = []
+        self.replication: dict[str, Any] | None = None
+        """The cluster's replication status, once this request has read it."""
+
+    def warn(self, warning: str) -> None:
+        """Log a warning and add it to the response's headers, because AWS's responses have no member for it."""
+        self.warnings.append(warning)
+        log.warning("aws_request_warning", warning=warning, request_id=self._call.id)
 
     @property
     def mount(self) -> str:
@@ -66,7 +77,11 @@ class Account:
         request = request_of(
             self._call, operation, f"{self.places.secrets}/{path}", parameters, needs=VERSIONED_SECRETS
         )
-        return data_of(await self._handle(request))
+        response = await self._handle(request)
+        if operation.writes:
+            for warning in response.warnings:
+                self.warn(warning)
+        return data_of(response)
 
     async def read_root_path(self, path: str) -> dict[str, Any]:
         """Read a path in the root namespace."""

@@ -43,11 +43,15 @@ from holdfast.proto.errors import (
 )
 
 TARGET = b"x-amz-target"
+WARNING = b"x-holdfast-warning"
 
 RENEWALS = 8
 """How many times a node renews the periodic token of an access key in use, per period of that token."""
 
 RENEWED_MAX = 10_000
+
+RENEWAL_TIMEOUT_S = 2.0
+"""The primary commits the renewal of a key for all regions, and a stalled link must not hold up a replica's reads."""
 
 _SERVICE = "secretsmanager."
 
@@ -184,7 +188,9 @@ class AwsGateway:
                 INVALID_PARAMETER,
                 "Operation not permitted on a replica secret. Call must be made in primary secret's region.",
             )
-        return AwsResponse(await serve(Account(self._handle, call, self._places, body, now, is_replica=is_replica)))
+        account = Account(self._handle, call, self._places, body, now, is_replica=is_replica)
+        result = await serve(account)
+        return AwsResponse(result, headers=tuple((WARNING, warning.encode()) for warning in account.warnings))
 
     async def _renew(self, key_id: str, signer: Signer, call: Call) -> None:
         """Renew the periodic token behind an access key that is in use, because AWS clients never renew tokens.
@@ -198,7 +204,7 @@ class AwsGateway:
         if len(self._renewed) >= RENEWED_MAX:
             self._renewed.clear()
         self._renewed[key_id] = now
-        own = msgspec.structs.replace(call, request_id=None)
+        own = msgspec.structs.replace(call, request_id=None, timeout_s=RENEWAL_TIMEOUT_S)
         # If the renewal fails, the token remains valid until it expires.
         with contextlib.suppress(FailedPrecondition, PermissionDenied, Unavailable, Overloaded, OutcomeUnknown):
             await self._handle(request_of(own, Operation.UPDATE, "auth/token/renew-self"))

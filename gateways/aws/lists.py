@@ -13,6 +13,7 @@ from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import INVALID_PARAMETER, aws_error, code_of, message_of
 from holdfast.gateways.aws.forms import Form, NextToken, PageSize, SecretId
 from holdfast.gateways.aws.names import name_of, path_prefixes_of
+from holdfast.gateways.aws.replication import primary_region
 from holdfast.gateways.aws.responses import without_none
 from holdfast.gateways.aws.secrets import entry, page_after, stages_by_version, value_of
 from holdfast.gateways.common.validation import encode_page_token
@@ -61,7 +62,8 @@ async def list_secrets(account: Account) -> dict[str, Any]:
     """Serve ListSecrets: return one page of the secrets that match the filters."""
     page, more = await _select_page(account, account.parameters(_List))
     shown = [
-        entry(account, secret["name"], secret) | without_none(SecretVersionsToStages=stages_by_version(secret) or None)
+        await entry(account, secret["name"], secret)
+        | without_none(SecretVersionsToStages=stages_by_version(secret) or None)
         for secret in page
     ]
     return {"SecretList": shown} | without_none(NextToken=encode_page_token(more) if more else None)
@@ -159,7 +161,7 @@ async def _page(
     for _ in range(_PAGES_MAX):
         response = await _send_list(account, filters, deleted=deleted, after=after or None, limit=limit)
         page, after = response["secrets"], response["next"]
-        matches = [secret for secret in page if _matches_all(secret, account, filters)]
+        matches = [secret for secret in page if await _matches_all(secret, account, filters)]
         if matches or not after:
             break
     return matches, after
@@ -196,20 +198,23 @@ async def _sorted_page(
     while end < len(order) and len(matches) < limit + needs_details:
         paths, end = [item.path for item in order[end : end + step]], end + step
         response = await _send_list(account, (), deleted=deleted, names=paths)
-        matches += [secret for secret in response["secrets"] if _matches_all(secret, account, params.filters)]
+        matches += [secret for secret in response["secrets"] if await _matches_all(secret, account, params.filters)]
     page = matches[:limit]
     if len(matches) <= limit and end >= len(order):
         return page, ""
     return page, next(f"{item.sort_key}/{item.path}" for item in order if item.path == page[-1]["name"])
 
 
-def _matches_all(secret: dict[str, Any], account: Account, filters: Filters) -> bool:
-    return account.serves(secret) and all(
-        _matches(filter_, _attributes(secret, account, filter_.key)) for filter_ in filters
-    )
+async def _matches_all(secret: dict[str, Any], account: Account, filters: Filters) -> bool:
+    if not account.serves(secret):
+        return False
+    for filter_ in filters:
+        if not _matches(filter_, await _attributes(secret, account, filter_.key)):
+            return False
+    return True
 
 
-def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]:
+async def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]:
     known = {
         "name": [name_of(secret["name"])],
         "description": [secret["description"]],
@@ -218,7 +223,8 @@ def _attributes(secret: dict[str, Any], account: Account, key: str) -> list[str]
         "owning-service": [],
     }
     if key == "primary-region":
-        return [] if account.is_replica else [account.places.region]
+        region = await primary_region(account, secret) if secret["replicas"] else account.places.region
+        return [region] if region else []
     return known[key] if key != "all" else [text for texts in known.values() for text in texts]
 
 

@@ -25,6 +25,7 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     secrets: the KV mount. keys: the transit mount that `KmsKeyId` refers to. region, account: used in ARNs.
     replicas_only: a secondary cluster serves only the secrets that are replicated to its region, and every cluster
         rejects requests that are signed for another region.
+    key_aliases: the name of the transit key for each KMS alias, such as `alias/prod/secrets`.
     """
 
     secrets: str = "secret"
@@ -32,20 +33,33 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     region: str = "us-west-2"
     account: str = "000000000000"
     replicas_only: bool = False
+    key_aliases: dict[str, str] = {}
 
     def __post_init__(self) -> None:
         if not _REGION.fullmatch(self.region):
             raise ValueError('region must look like an AWS region, such as "eu-central-1"')
         if not _ACCOUNT.fullmatch(self.account):
             raise ValueError("account must be 12 digits in quotes")
+        for alias, name in self.key_aliases.items():
+            if not alias.startswith("alias/") or alias.startswith("alias/aws/") or not name or "/" in name:
+                raise ValueError('key_aliases must map your aliases to key names, as in "alias/prod/db: prod-db"')
 
     def arn(self, name: str, secret_id: str) -> str:
         """Return a secret's ARN. A secret that is recreated with the same name gets a different ARN."""
         return f"{self._arns}{name}-{arn_suffix(secret_id)}"
 
+    def arn_of_path(self, path: str, secret_id: str) -> str:
+        """Return the ARN of the secret at a path."""
+        return self.arn(name_of(path), secret_id)
+
+    def is_ambiguous(self, kms_key_id: str) -> bool:
+        """Return whether an alias has no exact mapping, so that `key_of` ignores some of its segments."""
+        alias = _without_arn(kms_key_id)
+        return alias.count("/") > 1 and alias not in self.key_aliases and bool(self.key_of(kms_key_id))
+
     def key_of(self, kms_key_id: str) -> str:
         """Return the transit key, with its mount, for a KMS key id, alias or ARN; "" for an AWS managed key."""
-        name = kms_key_id.rpartition("/")[2]
+        name = self.key_aliases.get(_without_arn(kms_key_id)) or kms_key_id.rpartition("/")[2]
         return "" if not name or "alias/aws/" in kms_key_id else f"{self.keys}/{name}"
 
     def key_arn(self, key: str) -> str:
@@ -53,8 +67,8 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         return f"arn:aws:kms:{self.region}:{self.account}:key/{key.rpartition('/')[2]}"
 
     def key_id(self, key: str, given: str) -> str:
-        """Return the `KmsKeyId` of a secret with a transit key: as the client gave it, or else the key's ARN."""
-        return given if self.key_of(given) == key else self.key_arn(key)
+        """Return a secret's `KmsKeyId`: as the client gave it, or else the ARN of its transit key, if it has one."""
+        return given if self.key_of(given) == key else key and self.key_arn(key)
 
     def name_in(self, arn: str) -> str:
         """Return the last part of an ARN of this region and account: the name, usually with a suffix."""
@@ -68,6 +82,10 @@ class AwsConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     @property
     def _arns(self) -> str:
         return f"arn:aws:secretsmanager:{self.region}:{self.account}:secret:"
+
+
+def _without_arn(kms_key_id: str) -> str:
+    return kms_key_id.rpartition(":")[2]
 
 
 def without_suffix(name: str) -> tuple[str, str]:

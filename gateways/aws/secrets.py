@@ -9,6 +9,7 @@ import msgspec
 
 from holdfast.core.request import Operation
 from holdfast.engines.kv.details import VERSION
+from holdfast.engines.kv.fields import DISPLAYED_SETTINGS
 from holdfast.engines.kv.stages import CURRENT
 from holdfast.gateways.aws.account import Account
 from holdfast.gateways.aws.errors import (
@@ -37,7 +38,7 @@ from holdfast.gateways.aws.forms import (
     tags_of,
 )
 from holdfast.gateways.aws.names import check_name, path_of
-from holdfast.gateways.aws.replication import Replicas, regions_of, statuses
+from holdfast.gateways.aws.replication import Replicas, key_ids_of, primary_region, regions_of, statuses
 from holdfast.gateways.aws.responses import unix_time, without_none
 from holdfast.gateways.aws.rotation import rotation_of
 from holdfast.gateways.common.accesses import ACCESSED
@@ -48,6 +49,9 @@ VERSIONS_KEPT = 100
 """The `max_versions` of a secret that is created through this API."""
 
 DAY_S = 86_400
+
+DEFAULT_KEY = "DefaultEncryptionKey"
+"""The entry in KmsKeyIds of a version that has no transit key."""
 
 
 class _Create(Value, frozen=True, kw_only=True):
@@ -113,6 +117,7 @@ async def create(account: Account) -> dict[str, Any]:
         "max_versions": VERSIONS_KEPT,
         "description": params.description,
         "replicas": regions or None,
+        "replica_key_ids": key_ids_of(params.add_replica_regions or ()),
         **_key_settings(account, params.kms_key_id or None),
     }
     try:
@@ -186,8 +191,15 @@ def _key_settings(account: Account, kms_key_id: str | None) -> dict[str, str]:
     """Return the settings for a `KmsKeyId`: the transit key and, unless it is the key's ARN, the id as given."""
     if kms_key_id is None:
         return {}
+    if account.places.is_ambiguous(kms_key_id):
+        account.warn(
+            "only the last segment of KmsKeyId selects the transit key, so other aliases may share that key: map the"
+            " alias in aws.key_aliases in node.yaml"
+        )
     key = account.places.key_of(kms_key_id)
-    return {"key": key, "key_id": kms_key_id} if key and kms_key_id != account.places.key_arn(key) else {"key": key}
+    return (
+        {"key": key, "key_id": kms_key_id} if kms_key_id and kms_key_id != account.places.key_arn(key) else {"key": key}
+    )
 
 
 async def _configure(
@@ -202,10 +214,11 @@ async def _configure(
         fields = {**settings, "tags": tags or None, "exists": exists, "details": True}
         return account.identity_fields(path, await account.send(Operation.UPDATE, f"metadata/{path}", fields))
     except InvalidArgument as error:
-        # During a rolling upgrade, a leader of 0.2.0 or earlier rejects `key_id` as an undeclared parameter.
-        if not settings.get("key_id") or error.field not in ("data", "settings"):
+        # During a rolling upgrade, an older leader rejects these as undeclared parameters. Omit the newest first.
+        displayed = [name for name in DISPLAYED_SETTINGS if settings.get(name)]
+        if not displayed or error.field not in ("data", "settings"):
             raise
-    return await _configure(account, path, value, settings | {"key_id": None}, tags, exists=exists)
+    return await _configure(account, path, value, settings | {displayed[-1]: None}, tags, exists=exists)
 
 
 async def _write(account: Account, path: str, value: Value, **members: Any) -> dict[str, Any]:
@@ -236,23 +249,24 @@ async def describe(account: Account) -> dict[str, Any]:
     """Serve DescribeSecret: return a secret's metadata without its value."""
     path, secret = await account.found(account.parameters(ById).secret_id, account.described)
     replicas = await statuses(account, secret)
-    return entry(account, path, secret) | without_none(
+    return await entry(account, path, secret) | without_none(
         VersionIdsToStages=stages_by_version(secret) or None,
-        PrimaryRegion=account.places.region if replicas else None,
         ReplicationStatus=replicas or None,
     )
 
 
-def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]:
+async def entry(account: Account, path: str, secret: dict[str, Any]) -> dict[str, Any]:
     """Return the fields that DescribeSecret and ListSecrets share."""
+    tags = [{"Key": key, "Value": value} for key, value in secret["tags"].items()]
     return {**account.identity_fields(path, secret), **rotation_of(secret["rotation"])} | without_none(
         Description=secret["description"] or None,
-        KmsKeyId=account.places.key_id(secret["key"], secret.get("key_id", "")) if secret["key"] else None,
+        KmsKeyId=account.places.key_id(secret["key"], secret.get("key_id", "")) or None,
         LastChangedDate=unix_time(secret["changed_time"]),
         DeletedDate=unix_time(secret["deleted_time"]),
         LastAccessedDate=unix_time(secret["accessed"] and f"{secret['accessed']}T00:00:00Z"),
         CreatedDate=unix_time(secret["created_time"]),
-        Tags=[{"Key": key, "Value": value} for key, value in secret["tags"].items()] or None,
+        Tags=tags if tags or secret.get("had_tags") else None,
+        PrimaryRegion=await primary_region(account, secret),
     )
 
 
@@ -342,6 +356,7 @@ async def list_versions(account: Account) -> dict[str, Any]:
             VersionId=version["version_id"],
             VersionStages=version["stages"] or None,
             CreatedDate=unix_time(version["created_time"]),
+            KmsKeyIds=[account.places.key_arn(version["key"]) if version.get("key") else DEFAULT_KEY],
         )
         for version in page
     ]

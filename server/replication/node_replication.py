@@ -90,6 +90,7 @@ class NodeReplication(Replication):
             on_failure=metrics.leader_work_failed,
             runtime=runtime,
             folder_queues=write_queues,
+            region=config.aws.region,
         )
         self._on_role_change = on_role_change
         self._config = config

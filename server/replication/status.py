@@ -132,6 +132,7 @@ def _secondary_status(
         "node_id": secondary.id,
         "cluster_id": secondary.site.cluster_id,
         "cluster_name": secondary.site.name,
+        "region": secondary.site.region,
         "cluster_address": next(iter(_addresses(secondary.site)), ""),
         "connection_status": "connected" if connected else "disconnected",
         "state": "unknown" if report is None else report.state,
@@ -178,7 +179,12 @@ def _secondary(replication: Replication, replication_state: ReplicationState, ru
         "secondary_id": replication_state.secondary_id,
         "primary": None
         if primary is None
-        else {"cluster_id": primary.cluster_id, "cluster_name": primary.name, "nodes": dict(primary.nodes)},
+        else {
+            "cluster_id": primary.cluster_id,
+            "cluster_name": primary.name,
+            "region": primary.region,
+            "nodes": dict(primary.nodes),
+        },
         "connection_state": "ready" if heard and not progress.trouble else "transient-failure",
         "trouble": forks.STOPPED if activity == "refused" and receiver.forked else progress.trouble,
         "forked": receiver.forked,

@@ -16,6 +16,7 @@ from holdfast.common.content_digest import content_digest, is_same
 from holdfast.common.kv_paths import VAULT_ROUTES
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.kv import records
+from holdfast.engines.kv.rotation.state import load_rotation
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -118,7 +119,7 @@ async def _carry_versioned(area: Area, path: str) -> None:
     if secret is not None and secret.gone(area.run.snapshot.runtime.now()):
         secret = None
     if secret is not None:
-        _report_features(area, path, secret)
+        await _report_features(area, path, secret)
     with area.carrying(_KIND, path):
         current = await area.read_vault(f"metadata/{path}")
         if current is not None and area.was_left_out(path):
@@ -134,11 +135,11 @@ async def _carry_versioned(area: Area, path: str) -> None:
                 await area.delete(f"metadata/{path}")
 
 
-def _report_features(area: Area, path: str, secret: Secret) -> None:
+async def _report_features(area: Area, path: str, secret: Secret) -> None:
     if secret.guarded or secret.key or any(version.key for version in secret.versions.values()):
         what = "a resource policy" if secret.guarded else "the right to use a transit key"
         area.deny(_KIND, path, f"Vault cannot require {what}", [f"{route}/{path}" for route in VAULT_ROUTES])
-    if secret.rotates:
+    if await load_rotation(area.view(), secret) is not None:
         area.add(Severity.NOT_CARRIED, "rotation", path, "Vault does not rotate KV secrets: its value stays the same")
     if secret.stages:
         reason = "Vault has no stage labels. If AWSCURRENT is not the newest version, a copy of it is added"

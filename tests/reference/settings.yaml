@@ -148,6 +148,7 @@ azure.jwt: The JWT mount that verifies Azure client assertions.
 azure.domain: A DNS domain whose subdomains select namespaces. Other host names select the root namespace.
 aws.secrets: The KV mount that holds the secrets of the [AWS Secrets Manager API](aws-secrets-manager.md).
 aws.keys: The transit mount whose keys `KmsKeyId` names.
+aws.key_aliases: "The transit key of each [KMS alias](aws-secrets-manager.md#encryption-keys), such as `alias/prod/db: prod-db`; the same in all clusters."
 aws.region: The region in ARNs; the same on all nodes.
 aws.account: The account ID in ARNs, as a quoted string of 12 digits; the same on all nodes.
 aws.replicas_only: Whether a secondary serves AWS clients only the secrets that are [replicated to its region](aws-secrets-manager.md#regions).

@@ -194,7 +194,7 @@ async def _rabbitmq_engine(mount: Mount) -> None:
 
 async def _http_rotator(mount: Mount) -> None:
     name = f"app-{mount.node.time:.0f}"
-    await mount.write("rotators/default", type="http", url=f"{mount.url}/functions/rotate")
+    await mount.write("rotators/default", type="http", url=f"{mount.url}/functions/rotate", timeout=8)
     await mount.write(f"data/{name}", data={"password": "a"})
     await mount.write(f"rotation/{name}")
     work = mount.node.periodic_work(KvEngine())

@@ -15,6 +15,7 @@ engines:
   transit: integration/differential/test_transit.py::test_transit
   ACME: integration/engines/test_acme_client.py
   HSM keys: integration/gateways/azure/test_azure_hsm.py
+  regional failover of a secret: integration/gateways/aws/test_aws_regional_failover.py
   secret rotation: integration/gateways/aws/test_aws_rotation_leader_kill.py
   outbound calls: integration/core/outbound/test_capacity_command.py
   binary plugins: integration/core/plugin/test_plugin_mounts.py

@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
+from holdfast.core.plugin import Duration, Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
 from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.presentation import Format
@@ -23,6 +23,10 @@ FOLDER = "rotators"
 
 PASSWORD, HTTP = "password", "http"
 DATABASES: Mapping[str, str] = {"postgresql": "postgresql-database-plugin", "mariadb": "mysql-database-plugin"}
+
+TIMEOUT_S_DEFAULT = 30
+TIMEOUT_S_MAX = 300
+"""A mount runs one rotation step at a time, so a function that hangs delays the others by this long."""
 
 NO_ROTATOR = {"kind": "no_rotator"}
 
@@ -38,6 +42,7 @@ ROTATOR: Mapping[str, Field] = {
         "For type http: the CA certificate of the server, in PEM.", bytes_max=65_536, value_format=Format.MULTILINE
     ),
     "authorization": Text("For type http: the value of the Authorization header.", bytes_max=4096, secret=True),
+    "timeout": Duration("For type http: the time limit of each step, at most 5 minutes.", default=TIMEOUT_S_DEFAULT),
     "hosts": Texts('For database types: the hosts that secrets may name, such as "db-*.example.org".'),
     "connection_url": Text(
         "For database types: the connection URL, in the format of the database engine.", bytes_max=2048
@@ -58,6 +63,7 @@ class Rotator(msgspec.Struct, frozen=True, kw_only=True):
     url: str = ""
     ca: str = ""
     authorization: str = ""
+    timeout: int = TIMEOUT_S_DEFAULT
     hosts: tuple[str, ...] = ()
     connection_url: str = ""
     admin: str = ""
@@ -70,6 +76,8 @@ class Rotator(msgspec.Struct, frozen=True, kw_only=True):
 async def write_rotator(ctx: HandlerContext, view: StorageView) -> Response:
     """Create or replace a rotator."""
     rotator = Rotator(**ctx.data)
+    if not 0 < rotator.timeout <= TIMEOUT_S_MAX:
+        raise InvalidArgument(f"timeout must be between 1 and {TIMEOUT_S_MAX} seconds", field="timeout")
     if rotator.type == HTTP:
         check_url(rotator.url, "url")
         trust_of(rotator.ca, "ca")
@@ -103,13 +111,15 @@ async def list_rotators(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def find_rotator(view: StorageView, name: str) -> Rotator:
-    """Look up a rotator by its name, or by an ARN that ends with its name."""
-    short = name.rpartition(":")[2]
-    rotator = await find(view, f"{FOLDER}/{short}", Rotator) if short and "/" not in short else None
-    if rotator is None:
-        raise InvalidArgument(
-            "no rotator with this name exists: an operator can create it at rotators/<name>",
-            field="rotator",
-            details=NO_ROTATOR,
-        )
-    return rotator
+    """Look up a rotator by its name, by an ARN that ends with it, or by a function's ARN with a qualifier.
+
+    A rotator with the qualifier's name is the fallback, because stored rotations may rely on it.
+    """
+    for candidate in (name.partition(":function:")[2].partition(":")[0], name.rpartition(":")[2]):
+        if candidate and "/" not in candidate and (rotator := await find(view, f"{FOLDER}/{candidate}", Rotator)):
+            return rotator
+    raise InvalidArgument(
+        "no rotator with this name exists: an operator can create it at rotators/<name>",
+        field="rotator",
+        details=NO_ROTATOR,
+    )

@@ -6,17 +6,19 @@ a crash, or a conflict with a concurrent write to the secret.
 
 from __future__ import annotations
 
+import contextlib
 import re
 import urllib.parse
+from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 import structlog
 
 from holdfast.common.json_codec import encode
 from holdfast.core.outbound.caller import in_lane
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.http_json import Server
@@ -32,12 +34,14 @@ from holdfast.engines.kv.rotation.databases import QUOTING, Databases, next_user
 from holdfast.engines.kv.rotation.random_password import RULES, generate_password
 from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
+from holdfast.engines.kv.rotation.transit_keys import check_current_key
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
-from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
+from holdfast.engines.kv.transit_encryption import transit_decrypt, transit_encrypt
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, PermissionDenied
 
 STEP_S = 8.0
-"""The timeout of a step, in seconds."""
+"""The timeout of a database step, in seconds."""
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
 """The initial and maximum backoff after a failed step, in seconds."""
@@ -48,9 +52,20 @@ log = structlog.stdlib.get_logger(__name__)
 _threads = Threads()
 
 
-async def rotate_due(context: PeriodicContext, view: StorageView, databases: Databases | None) -> bool:
+BuildArn = Callable[[str, str], str]
+"""Returns a secret's ARN in this cluster's region, given its path and its id."""
+
+
+class Services(NamedTuple):
+    """What the node provides to rotations."""
+
+    databases: Databases | None
+    build_arn: BuildArn | None
+
+
+async def rotate_due(context: PeriodicContext, view: StorageView, services: Services) -> bool:
     """Advance the next due rotation. Return whether a rotation was due."""
-    return await do_next_due(context, view, {FOLDER: partial(_advance, databases)}, _find_rotator_name)
+    return await do_next_due(context, view, {FOLDER: partial(_advance, services)}, _find_rotator_name)
 
 
 async def _find_rotator_name(view: StorageView, folder: str, secret_id: str) -> str:
@@ -58,7 +73,7 @@ async def _find_rotator_name(view: StorageView, folder: str, secret_id: str) -> 
     return "" if rotation is None else rotation.rotator
 
 
-async def _advance(databases: Databases | None, context: PeriodicContext, view: StorageView, secret_id: str) -> None:
+async def _advance(services: Services, context: PeriodicContext, view: StorageView, secret_id: str) -> None:
     now = context.now.timestamp()
     rotation = await find(view, f"{FOLDER}/{secret_id}", Rotation)
     if rotation is None or not rotation.due:
@@ -67,7 +82,7 @@ async def _advance(databases: Databases | None, context: PeriodicContext, view: 
         view.put(due_at(rotation.due, FOLDER, secret_id), b"")
         return
     try:
-        after = await _RotationStep(context, view, databases, secret_id, rotation).taken()
+        after = await _RotationStep(context, view, services, secret_id, rotation).taken()
     except (HoldfastError, NothingDone) as error:
         if isinstance(error, Fatal):
             raise
@@ -86,13 +101,14 @@ class _RotationStep:
         self,
         context: PeriodicContext,
         view: StorageView,
-        databases: Databases | None,
+        services: Services,
         secret_id: str,
         rotation: Rotation,
     ) -> None:
         self._context = context
         self._view = view
-        self._databases = databases
+        self._databases = services.databases
+        self._build_arn = services.build_arn
         self._secret_id = secret_id
         self._rotation = rotation
         self._now = context.now.timestamp()
@@ -110,8 +126,8 @@ class _RotationStep:
         if rotation.step == len(STEPS):
             return await self._confirmed()
         if rotator.type == HTTP:
-            with in_lane(rotation.rotator):
-                await _threads(_call_http_rotator, rotator, self._event(), Deadline(STEP_S))
+            with self._context.extend_timeout(rotator.timeout), in_lane(rotation.rotator):
+                await _threads(_call_http_rotator, rotator, self._event(), Deadline(rotator.timeout))
             return self._at(rotation.step + 1)
         if rotation.step == 0:
             return await self._created(rotator)
@@ -147,9 +163,12 @@ class _RotationStep:
     def _event(self) -> dict[str, str]:
         """Return the event in the format that an AWS Lambda rotation function receives."""
         rotation = self._rotation
+        name = rotation.known_as
+        if self._build_arn is not None and name != rotation.path and name.startswith("arn:aws:secretsmanager:"):
+            name = self._build_arn(rotation.path, self._secret_id)  # another region may have scheduled the rotation
         return {
             "Step": STEPS[rotation.step],
-            "SecretId": rotation.known_as,
+            "SecretId": name,
             "ClientRequestToken": rotation.version_id,
         }
 
@@ -173,8 +192,8 @@ class _RotationStep:
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) is None:
             await check_policy_for_everyone(self._view, secret, effects.WRITE)
-            _check_no_transit_key(secret.key)
             value = encode(self._new_value(rotator, await self._value(secret, CURRENT)), field="data")
+            value = await transit_encrypt(self._subrequest, secret.key, value)
             now, mount = self._context.now, await read_settings(self._view)
             changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=self._rotation.version_id)
             self._store(with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
@@ -230,32 +249,37 @@ class _RotationStep:
         number = secret.labels().get(label)
         if number is None or not secret.readable(number, self._context.now):
             raise FailedPrecondition("the secret has no current value: write one first")
+        check_current_key(secret)
         return await self._content(secret, number)
 
     async def _content(self, secret: Secret, number: int) -> dict[str, Any]:
-        _check_no_transit_key(secret.versions[number].key)
         if secret.versions[number].attributes.disabled:
             raise FailedPrecondition("a version that the rotation reads is disabled: enable it, or write a new one")
         stored = await self._view.get(version_data_key(secret, number))
         if stored is None:
             raise FailedPrecondition("the data of a version that the rotation reads is missing")
+        stored = await transit_decrypt(self._subrequest, secret.versions[number].key, stored)
         return Content(Form(secret.versions[number].form), stored).as_object()
+
+    async def _subrequest(self, operation: Operation, path: str, data: Mapping[str, Any], /) -> Mapping[str, Any]:
+        """Call the transit engine for whoever configured the rotation."""
+        if self._rotation.requester is not None:
+            with contextlib.suppress(PermissionDenied):
+                return await self._context.subrequest_as(self._rotation.requester, operation, path, data)
+        raise PermissionDenied(
+            "whoever configured the rotation may not use the transit key: configure it again as a caller who may,"
+            " without starting another rotation"
+        )
 
     def _store(self, secret: Secret) -> None:
         self._view.put(f"meta/{self._rotation.path}", secret.encode())
-
-
-def _check_no_transit_key(key: str) -> None:
-    """Raise FailedPrecondition if a transit key is set: periodic work has no caller to authorize its use."""
-    if key:
-        raise FailedPrecondition("the secret is encrypted with a transit key: use a rotator of type http")
 
 
 def _call_http_rotator(rotator: Rotator, event: dict[str, str], until: Deadline) -> None:
     """Send one step to an HTTP rotator, in the format of AWS Lambda. Blocks."""
     parts = urllib.parse.urlsplit(rotator.url)
     headers = {"Authorization": rotator.authorization} if rotator.authorization else {}
-    server = Server("the rotator", f"{parts.scheme}://{parts.netloc}", rotator.ca, headers)
+    server = Server("the rotator", f"{parts.scheme}://{parts.netloc}", rotator.ca, headers, idle_s=rotator.timeout)
     path = urllib.parse.urlunsplit(("", "", parts.path or "/", parts.query, ""))
     response = server.ask("POST", path, event, until=until)
     if isinstance(response.data, dict) and ("errorMessage" in response.data or "errorType" in response.data):

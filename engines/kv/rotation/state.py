@@ -21,9 +21,11 @@ from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.requester import Requester, requester_of
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.kv.records import load, load_for_update, not_found, store
 from holdfast.engines.kv.rotation.rotators import find_rotator
+from holdfast.engines.kv.rotation.transit_keys import check_key_access
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.engines.kv.versions import arn_suffix
@@ -71,7 +73,8 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     """A secret's rotation configuration and progress. Times are Unix times; 0 means never.
 
     path: the secret's path.
-    known_as: the secret's identifier that is sent to the rotator.
+    known_as: the secret's identifier that is sent to the rotator. An ARN is rebuilt for the sending cluster.
+    requester: who last configured the rotation. Older releases drop it, and transit keys then cannot be used.
     rotator: the rotator's name or ARN, as requested.
     after_days, schedule, window_hours: the schedule, as requested. It applies only if `enabled` is set.
     since: when the schedule was set.
@@ -86,6 +89,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     known_as: str
     rotator: str
+    requester: Requester | None = None
     after_days: int = 0
     schedule: str = ""
     window_hours: int = 0
@@ -147,7 +151,7 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     before = await load_rotation(view, secret)
     _check_known_as(ctx, secret)
     after = _apply_config(ctx, before)
-    await find_rotator(view, after.rotator)
+    await check_key_access(ctx, view, secret, await find_rotator(view, after.rotator))
     now = ctx.now.timestamp()
     if ctx.data["immediately"]:
         version_id = ctx.data["version_id"] or str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
@@ -157,6 +161,7 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
         store(ctx, view, secret, secret.with_promise(version_id))
     elif not after.version_id:
         after = msgspec.structs.replace(after, due=after.next(now))
+        store(ctx, view, secret, secret.with_promise(secret.promised))
     save_rotation(view, secret.id, before, after)
     return _to_response(after, now)
 
@@ -213,7 +218,9 @@ def _apply_config(ctx: HandlerContext, before: Rotation | None) -> Rotation:
             raise InvalidArgument(f"the rotation interval must be at least {HOURS_MIN} hours", field="schedule")
         if not after.rotation_period:
             schedule.check(after.rotation_schedule)
-    return msgspec.structs.replace(after, enabled=True)
+    elif data["window_hours"]:
+        after = msgspec.structs.replace(after, window_hours=data["window_hours"])
+    return msgspec.structs.replace(after, enabled=True, requester=requester_of(ctx))
 
 
 async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
@@ -262,13 +269,13 @@ def rotation_details(rotation: Rotation, now: float) -> dict[str, Any]:
 
 async def rotation_status(ctx: HandlerContext, view: StorageView, secret: Secret) -> dict[str, Any] | None:
     """Format a secret's rotation for a response, or return None if it has none."""
-    rotation = await load_rotation(view, secret) if secret.rotates else None
+    rotation = await load_rotation(view, secret)
     return None if rotation is None else rotation_details(rotation, ctx.now.timestamp())
 
 
 async def load_rotation(view: StorageView, secret: Secret) -> Rotation | None:
     """Load a secret's rotation record, or return None if rotation was never configured."""
-    return await find(view, f"{FOLDER}/{secret.id}", Rotation)
+    return await find(view, f"{FOLDER}/{secret.id}", Rotation) if secret.id else None
 
 
 def save_rotation(view: StorageView, secret_id: str, before: Rotation | None, after: Rotation) -> None:

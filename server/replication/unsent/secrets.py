@@ -147,12 +147,12 @@ class RetainedSecret:
         return True
 
     def _replace(self, plan: Plan, ours: Secret, present: Secret | None) -> None:
-        needed = _dependencies(ours)
+        needed = [*_dependencies(ours), f"rotation/{ours.id}"]
         for path in needed:
             if (value := self.retained.value(self.mount + path)) is not None:
                 plan.put(path, value)
         plan.put(META + self.name, self.record or b"")
-        for path in _dependencies(present) if present is not None and present.id else ():
+        for path in (*_dependencies(present), f"rotation/{present.id}") if present is not None and present.id else ():
             if path not in needed:
                 plan.delete(path)
 
@@ -226,8 +226,6 @@ def _dependencies(secret: Secret) -> Sequence[str]:
     paths = [records.version_data_key(secret, number) for number in secret.stored_versions()]
     if secret.guarded:
         paths.append(f"policy/{secret.id}")
-    if secret.rotates:
-        paths.append(f"rotation/{secret.id}")
     if secret.purged is not None:
         paths.append(records.purge_index_key(secret, secret.purged))
     return paths

@@ -151,16 +151,6 @@ async def test_secret_writer_cannot_misuse_admin_credentials(current: str, pendi
     assert not databases.urls
 
 
-async def test_rotated_value_is_encrypted_with_transit_key() -> None:
-    rig = await rotation_node()
-    await rig.ask("update", "secret/data/app", {"text": "old"})
-    await rig.ask("update", "secret/metadata/app", {"key": "transit/k"})
-    await rig.ask("update", "secret/rotation/app")
-    await rig.jobs.run_periodic(after_s=10)
-    assert "transit key" in (await rig.ask("read", "secret/rotation/app"))["problem"]
-    assert await read_app_secret(rig) == {"value": "old"}
-
-
 async def test_rotator_receives_no_other_secret() -> None:
     rig = await rotation_node()
     await rig.ask("update", "secret/data/app", {"text": "old"})

@@ -1,0 +1,53 @@
+"""Re-encrypts the versions that have a stage label when a request sets the secret's transit key."""
+
+from __future__ import annotations
+
+from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.engines.kv.records import version_data_key
+from holdfast.engines.kv.secret import Secret
+from holdfast.engines.kv.transit_encryption import KEY_ERRORS, transit_decrypt, transit_encrypt
+from holdfast.proto.errors import PermissionDenied
+
+BYTES_MAX = 1536 * 1024
+"""The version data that one request writes, which leaves room in its batch for the metadata."""
+
+_UNUSABLE = "a key is missing or unusable, or you may not use it. Set the key again with access to both keys"
+_TOO_LARGE = "the versions are too large for one write. Set the key again to continue"
+
+
+async def reencrypt_staged(
+    ctx: HandlerContext, view: StorageView, secret: Secret, written_bytes: int = 0
+) -> tuple[Secret, tuple[str, ...]]:
+    """Move the staged versions to the secret's key. Return the metadata to store, and warnings.
+
+    As in AWS, a version keeps its key if the caller cannot use both keys, so that a lost key can still be replaced.
+    written_bytes: the version data that the request has already written.
+    """
+    warnings = []
+    for number in dict.fromkeys(secret.labels().values()):
+        version = secret.versions[number]
+        if version.destroyed or version.key == secret.key:
+            continue
+        record = await _reencrypt(ctx, view, secret, number)
+        if record is None or written_bytes + len(record) > BYTES_MAX:
+            warnings.append(f"version {number} was not re-encrypted: {_UNUSABLE if record is None else _TOO_LARGE}")
+            continue
+        view.put(version_data_key(secret, number), record)
+        written_bytes += len(record)
+        secret = secret.with_version_key(number, secret.key)
+    return secret, tuple(warnings)
+
+
+async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> bytes | None:
+    """Return a version's data under the secret's key, or None if the caller cannot use one of the two keys."""
+    record = await view.get(version_data_key(secret, number))
+    if record is None:
+        raise MissingRecord("a version's data is missing although its metadata exists")
+    try:
+        plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
+        encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
+        await transit_decrypt(ctx.subrequest, secret.key, encrypted)  # the only copy must stay readable
+    except (PermissionDenied, *KEY_ERRORS):
+        return None
+    return encrypted
