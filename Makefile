@@ -84,6 +84,8 @@ test-exhaustive: dev ## run the tests that CI omits: repetitions, full compariso
 	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
 	@! command -v go > /dev/null || CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false '-gcflags=all=-N -l -dwarf=false' \
 		-o "$(abspath $(VENV))/vault-plugin-secrets-kv" github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
+	@! command -v micromamba > /dev/null || test -d $(VENV)/terraform-aws/plugins || \
+		micromamba create -q -y -p "$(abspath $(VENV))/terraform-aws" -c conda-forge terraform-provider-aws=6.46
 	@$(PYTEST_BY_FILE) -m "exhaustive or hypothesis" --hypothesis-profile=many $(TESTS)
 
 test-all: test test-long test-exhaustive ## run test, test-long, test-exhaustive and 300 simulations
