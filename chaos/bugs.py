@@ -360,6 +360,34 @@ if self._served > 200:
         "a restart behind a load balancer",
         (Patch("server/node.py", "self._is_stopping = True", "self._is_stopping = False"),),
     ),
+    "ready-without-audit": KnownBug(
+        "a node that cannot audit, and so rejects every request, reports that it is ready",
+        ("readiness-matches-service", "alerts-match-outages"),
+        "an audit device that fails for a follower",
+        (Patch("server/service/monitor.py", "await self._confirm_audit_outage()", "False"),),
+    ),
+    "stay-unready": KnownBug(
+        "a node that serves again after an audit outage keeps failing its health check",
+        ("readiness-matches-service",),
+        "an audit device that fails and recovers",
+        (
+            Patch(
+                "server/service/monitor.py",
+                "await self._confirm_audit_outage()",
+                "await self._confirm_audit_outage() or self._admission.reason == Reason.AUDIT_FAILED",
+            ),
+        ),
+    ),
+    "count-sealed-voters": KnownBug(
+        "the failure tolerance counts sealed voters, which cannot take over",
+        ("tolerance-holds",),
+        "sealed followers, and the loss of as many nodes as the tolerance allows",
+        (
+            Patch(
+                "server/service/members.py", "min(state.failure_tolerance, ready_voters - 1)", "state.failure_tolerance"
+            ),
+        ),
+    ),
     "wrong-digest": KnownBug(
         "a node reports an incorrect state digest",
         ("replicas-agree",),

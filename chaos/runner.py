@@ -13,9 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.chaos import outcome as outcomes
-from holdfast.chaos.checkers.contract import Evidence, Measure, NodeEvidence
+from holdfast.chaos.checkers.alerts import AlertsMatchOutages
+from holdfast.chaos.checkers.contract import Checker, Evidence, Measure, NodeEvidence
 from holdfast.chaos.checkers.final_state import serving_after_healing_s
 from holdfast.chaos.checkers.measures import ALWAYS
+from holdfast.chaos.checkers.signals import ReadinessMatchesService
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.cluster import ChaosCluster, ClusterError, deep_merge, wait_serving
 from holdfast.chaos.fault_scheduler import FaultScheduler, plan
@@ -27,6 +29,7 @@ from holdfast.chaos.live_view import Live
 from holdfast.chaos.monitor import Monitor
 from holdfast.chaos.outcome import Judgement, Outcome, Result
 from holdfast.chaos.scenario import Scenario
+from holdfast.chaos.signal_recorder import SignalRecorder
 from holdfast.chaos.world import CAPTURES, World
 from holdfast.client import errors
 
@@ -157,6 +160,7 @@ class Run:
             threading.Thread(target=self._work, args=(index, world, stop), name=workload.name, daemon=True)
             for index, workload in enumerate(self.scenario.workload)
         ]
+        threads.append(threading.Thread(target=SignalRecorder(world).run, args=(stop,), name="signals", daemon=True))
         scheduler = FaultScheduler(world, self.problems)
         live.faults = lambda: scheduler.active
         total_s = self.settings.minutes * 60 * self.time_scale if self.settings.minutes else self.scenario.duration_s
@@ -253,7 +257,7 @@ class Run:
                 codes = ", ".join(map(str, sorted(unforeseen)))
                 self.problems.append(f"{node.node_id} exited unexpectedly (exit code {codes}); see its log")
         evidence = Evidence(self.settings.folder, nodes, world.facts if world is not None else {})
-        judgements = [self._checked(index, history, evidence) for index in range(len(self.scenario.invariants))]
+        judgements = [self._checked(checker, history, evidence) for checker in self._list_checkers()]
         measures = {m.name: self._measured(m, history, evidence) for m in [*ALWAYS, *self.scenario.measures]}
         incident = self.scenario.incident
         return Outcome(
@@ -274,8 +278,14 @@ class Run:
             told=compare_timelines(incident, history.entries, self.time_scale) if incident is not None else [],
         )
 
-    def _checked(self, index: int, history: History, evidence: Evidence) -> Judgement:
-        checker = self.scenario.invariants[index]
+    def _list_checkers(self) -> list[Checker]:
+        """Return the scenario's checkers and those of the health signals, which no scenario can omit."""
+        checkers = [*self.scenario.invariants, ReadinessMatchesService()]
+        if Capability.PROMTOOL in self.host.capabilities:
+            checkers.append(AlertsMatchOutages())
+        return checkers
+
+    def _checked(self, checker: Checker, history: History, evidence: Evidence) -> Judgement:
         try:
             verdict = checker.check(history.entries, evidence)
         except Exception as problem:  # noqa: BLE001  a checker that breaks has not decided

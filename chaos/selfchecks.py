@@ -15,6 +15,7 @@ from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedE
 from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
+from holdfast.chaos.checkers.signals import ToleranceHolds
 from holdfast.chaos.checkers.simple import RevokedStaysRevoked
 from holdfast.chaos.checkers.stability import NoElection, NoSeal
 from holdfast.chaos.checkers.standard import safe
@@ -25,7 +26,9 @@ from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.network import isolate
 from holdfast.chaos.nemesis.paused_worker import PAUSED_REGISTER, pause_worker_across
 from holdfast.chaos.nemesis.processes import kill, rolling_restart_behind
+from holdfast.chaos.nemesis.services import AuditReceiver
 from holdfast.chaos.nemesis.sites import part_sites, promote_second_cluster
+from holdfast.chaos.nemesis.tolerance import exhaust_tolerance_with_sealed_followers
 from holdfast.chaos.nemesis.workers import wait_for_all_workers
 from holdfast.chaos.scenario import Scenario, at, do
 from holdfast.chaos.workload.applications import Applications
@@ -67,6 +70,13 @@ _FLOOD = flood("leader", verify=False)  # a stalled node does not respond
 _WORKERS_SERVE = do("the workers serve", wait_for_all_workers)
 
 _BALANCER = LoadBalancer("tcp")
+
+_RECEIVER = AuditReceiver()
+
+_AUDITED = {
+    "workload": [Audited(clients=1, rate=2.0, enable=_RECEIVER.enable), Registers(clients=2, rate=5.0)],
+    "setup": [_RECEIVER.setup],
+}
 
 _SHOWN_BY: dict[str, dict[str, Any]] = {
     "ack-before-commit": {
@@ -175,6 +185,19 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "needs": frozenset({Capability.HAPROXY, Capability.NETNS}),
         "node_config": {"shutdown_delay": 2 * DETECTION_S},
         "invariants": safe(NoFailedRequest()),
+    },
+    "ready-without-audit": {
+        **_AUDITED,
+        "timeline": [at(2, _RECEIVER.hanging("follower"), until=30)],
+        "duration_s": 31,
+        "needs": frozenset({Capability.PROMTOOL}),
+    },
+    "stay-unready": {**_AUDITED, "timeline": [at(1, _RECEIVER.failing(), until=7)], "duration_s": 20},
+    "count-sealed-voters": {
+        "workload": [Registers(clients=2, rate=5.0)],
+        "timeline": [at(2, exhaust_tolerance_with_sealed_followers())],
+        "duration_s": 4,
+        "invariants": safe(ToleranceHolds()),
     },
     "wrong-digest": {"workload": [Registers(clients=2)], "duration_s": 4},
 }

@@ -16,11 +16,12 @@ TIMEOUT_S = 30.0
 
 
 class HttpError(Exception):
-    """A response with an error status."""
+    """A response with an error status. body: its JSON object, or an empty one."""
 
-    def __init__(self, status: int) -> None:
+    def __init__(self, status: int, payload: bytes = b"") -> None:
         super().__init__(f"HTTP status {status}")
         self.status = status
+        self.body: dict[str, Any] = json.loads(payload) if payload.startswith(b"{") else {}
 
 
 class VaultConnection:
@@ -29,11 +30,11 @@ class VaultConnection:
     ca_file: None for plain HTTP.
     """
 
-    def __init__(self, address: str, ca_file: Path | None) -> None:
+    def __init__(self, address: str, ca_file: Path | None, timeout_s: float = TIMEOUT_S) -> None:
         self._http = (
-            http.client.HTTPConnection(address, timeout=TIMEOUT_S)
+            http.client.HTTPConnection(address, timeout=timeout_s)
             if ca_file is None
-            else http.client.HTTPSConnection(address, timeout=TIMEOUT_S, context=client_context(cafile=str(ca_file)))
+            else http.client.HTTPSConnection(address, timeout=timeout_s, context=client_context(cafile=str(ca_file)))
         )
 
     def request(self, path: str, token: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -63,7 +64,7 @@ class VaultConnection:
         if response.status == http.HTTPStatus.NOT_FOUND:
             raise NotFound("nothing exists at this path")
         if response.status >= http.HTTPStatus.MULTIPLE_CHOICES:
-            raise HttpError(response.status)
+            raise HttpError(response.status, payload)
         return dict(json.loads(payload or b"{}"))
 
     def close(self) -> None:

@@ -156,7 +156,7 @@ class Cluster(Protocol):
     def start_second_cluster(self, name: str, count: int) -> Cluster:
         """Start a second, initialized and unsealed cluster in the same network, with nodes NAME-1 to NAME-N.
 
-        It is closed with this cluster. The runner neither monitors nor heals it.
+        It is closed with this cluster. The runner checks its health signals, but does not heal it.
         """
 
     def remove_node(self, node_id: str) -> None:

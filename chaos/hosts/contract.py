@@ -35,6 +35,8 @@ class Capability(enum.StrEnum):
     """A C compiler is installed, for preload shims."""
     HAPROXY = "haproxy"
     """HAProxy is installed, as a load balancer for clients."""
+    PROMTOOL = "promtool"
+    """promtool is installed, to evaluate the alert rules."""
 
 
 class Link(NamedTuple):

@@ -37,5 +37,9 @@ def compiler() -> str:
 
 def machine_capabilities() -> frozenset[str]:
     """Return the fault injection features that depend on installed tools, not on the nodes' network environment."""
-    installed = {Capability.COMPILER: bool(compiler()), Capability.HAPROXY: is_installed("haproxy")}
+    installed = {
+        Capability.COMPILER: bool(compiler()),
+        Capability.HAPROXY: is_installed("haproxy"),
+        Capability.PROMTOOL: is_installed("promtool"),
+    }
     return frozenset(capability for capability, is_present in installed.items() if is_present)

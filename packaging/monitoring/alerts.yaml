@@ -15,6 +15,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Check the process and its network."
+          runbook: docs/operations/start.md#stop-and-restart
       - alert: HoldfastClusterUnavailable
         expr: |
           count by (job) (last_over_time(holdfast_build_info[1d]))
@@ -46,18 +47,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has no contact with a quorum and will seal itself. Check the peer network."
+          runbook: docs/operations/automatic-sealing.md
       - alert: HoldfastNodeSealed
         expr: holdfast_sealed == 1 and holdfast_initialized == 1
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is sealed. Run `holdfast operator unseal --cluster`."
+          runbook: docs/operations/start.md#unseal-the-cluster
       - alert: HoldfastMemberUnhealthy
         expr: min by (job, node_id) (holdfast_autopilot_node_healthy) == 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "Member {{ $labels.node_id }} is unhealthy. See `holdfast operator raft autopilot state`."
+          runbook: docs/operations/members.md#autopilot
       - alert: HoldfastNoFailureTolerance
         expr: max by (job) (holdfast_autopilot_failure_tolerance == 0 and holdfast_peers >= 3)
         for: 2m
@@ -71,6 +75,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot use the seal provider {{ $labels.name }}. Repair it before a restart."
+          runbook: docs/operations/auto-unseal-failures.md
 
   - name: holdfast-clients
     rules:
@@ -80,6 +85,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The rate limit quota {{ $labels.quota }} rejects requests. Raise it, or limit each client separately."
+          runbook: docs/concepts/quotas.md
       - alert: HoldfastLeaseQuotaRejections
         expr: |
           sum by (job, quota) (
@@ -89,6 +95,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The lease count quota {{ $labels.quota }} rejects new leases. Raise it, or revoke leases."
+          runbook: docs/concepts/quotas.md
       - alert: HoldfastStagedNetworkRuleViolated
         expr: |
           sum by (job, rule) (
@@ -101,17 +108,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The staged network rule {{ $labels.rule }} would reject clients. See `holdfast network-rule report`."
+          runbook: docs/concepts/network-rules.md
       - alert: HoldfastNetworkRuleRejections
         expr: sum by (job, rule) (rate(holdfast_network_rule_refusals_total{mode="enforced"}[2m])) > 0.1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The network rule {{ $labels.rule }} rejects clients. See `holdfast network-rule report`."
+          runbook: docs/concepts/network-rules.md#clients-are-cut-off
       - alert: HoldfastBreakGlassActive
         expr: max by (job) (holdfast_break_glass_until_timestamp_seconds) > time()
         labels: {severity: warning}
         annotations:
           summary: "Network rules are suspended. Correct them, then run `holdfast network-rule close`."
+          runbook: docs/concepts/network-rules.md#clients-are-cut-off
       - alert: HoldfastRequestsFailing
         expr: |
           sum by (job) (rate(holdfast_requests_total{outcome=~"INTERNAL|UNAVAILABLE|NO_LEADER|AUDIT_FAILED|NO_SPACE|OUTCOME_UNKNOWN"}[5m]))
@@ -120,11 +130,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "More than 5 % of the requests to {{ $labels.job }} fail with a server error. Check the logs."
+          runbook: docs/operations/troubleshooting.md
       - alert: HoldfastEventLoopStalls
         expr: increase(holdfast_event_loop_stalls_total[10m]) > 10
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} stalls repeatedly. The log event event_loop_stalled names the cause."
+          runbook: docs/operations/monitoring.md#overload-and-stalls
 
   - name: holdfast-data
     rules:
@@ -134,6 +146,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has less than 1 GB above its disk reserve. Free space before writes fail."
+          runbook: docs/operations/troubleshooting.md#low-disk-space
       - alert: HoldfastAuditDeviceFailing
         expr: |
           sum by (job, device) (
@@ -143,33 +156,39 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The audit device {{ $labels.device }} is failing. Requests fail if no device records them."
+          runbook: docs/operations/operation-token.md#replace-a-failed-audit-device
       - alert: HoldfastReplicasDiffer
         expr: max by (job) (holdfast_state_differing) > 0
         labels: {severity: critical}
         annotations:
           summary: "The state of a member of {{ $labels.job }} differs from the leader's. Keep its data until a majority has decided."
+          runbook: docs/operations/damaged-node.md#replicas-that-differ
       - alert: HoldfastHistoriesDiffer
         expr: max by (job) (holdfast_foreign_peers) > 0
         labels: {severity: critical}
         annotations:
           summary: "Nodes of {{ $labels.job }} hold the data of separately founded clusters. Keep every data directory."
+          runbook: docs/operations/damaged-node.md#nodes-with-different-histories
       - alert: HoldfastSnapshotsFailing
         expr: sum by (job) (increase(holdfast_snapshot_failures_total[1h])) > 0
         labels: {severity: warning}
         annotations:
           summary: "A scheduled snapshot of {{ $labels.job }} failed in the last hour. Check the snapshot target."
+          runbook: docs/operations/backup.md#scheduled-snapshots
       - alert: HoldfastClockSkew
         expr: abs(holdfast_clock_skew_seconds) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} differs from the leader's. See docs/operations/clock-skew.md."
+          runbook: docs/operations/clock-skew.md
       - alert: HoldfastInDrill
         expr: max by (job) (holdfast_drill) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} is in a drill, so it revokes, rotates and saves nothing. Discard it or end the drill."
+          runbook: docs/operations/recovery-drills.md
       - alert: HoldfastInconsistentRecords
         expr: |
           max by (job) (holdfast_inconsistent_records) > 0
@@ -177,12 +196,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has stored records that cannot be used. Run holdfast operator inconsistency list."
+          runbook: docs/operations/inconsistent-records.md
       - alert: HoldfastBackgroundJobFailing
         expr: sum by (job, work) (increase(holdfast_leader_work_failures_total[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "The background job {{ $labels.work }} keeps failing. See the log event leader_work_failed."
+          runbook: docs/operations/monitoring.md#conditions-to-watch
       - alert: HoldfastReplicationBehind
         expr: |
           max by (job, secondary) (holdfast_replication_secondary_connected) == 0
@@ -191,12 +212,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The secondary {{ $labels.secondary }} is disconnected or over a minute behind. Check its network."
+          runbook: docs/operations/replication.md#monitor-replication
       - alert: HoldfastPromotionCheckFailing
         expr: min by (job) (holdfast_replication_check_passed) == 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "The secondary {{ $labels.job }} fails its readiness check, so a promotion may not work."
+          runbook: docs/operations/replication.md#check-that-a-promotion-would-work
 
   - name: holdfast-credentials
     rules:
@@ -206,36 +229,43 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} expires within 14 days. Renew it."
+          runbook: docs/operations/configure.md#renew-a-certificate
       - alert: HoldfastPkiCertificatesExpiring
         expr: max by (job) (holdfast_pki_certificates_expiring + holdfast_pki_certificates_expired) > 0
         labels: {severity: warning}
         annotations:
           summary: "PKI issuers or managed certificates have expired or expire within 30 days. Renew or delete them."
+          runbook: docs/operations/attention.md
       - alert: HoldfastRotationsFailing
         expr: max by (job) (holdfast_rotations_failing) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Rotations are failing or overdue. Run holdfast operator attention."
+          runbook: docs/operations/attention.md
       - alert: HoldfastCredentialsExpiring
         expr: sum by (job, kind) (holdfast_attention_items{reason=~"expiring|expired", kind!~"issuer|certificate"}) > 0
         labels: {severity: warning}
         annotations:
           summary: "A {{ $labels.kind }} has expired or expires within 30 days. Run holdfast operator attention."
+          runbook: docs/operations/attention.md
       - alert: HoldfastRevocationsFailing
         expr: max by (job, kind) (holdfast_attention_items{reason="not_revoked"}) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Revocations are failing, so credentials may still work. Run holdfast operator attention."
+          runbook: docs/concepts/leases.md#failed-revocations
       - alert: HoldfastLeasesNotRevoked
         expr: max by (job) (holdfast_lease_revocation_overdue_seconds > 600 or holdfast_leases_irrevocable > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Expired leases are not being revoked, so their credentials may still work. Check the external system."
+          runbook: docs/concepts/leases.md#failed-revocations
       - alert: HoldfastUsageGaugesIncomplete
         expr: max by (job) (holdfast_usage_incomplete_mounts) > 0
         labels: {severity: warning}
         annotations:
           summary: "The usage gauges omit mounts that cannot be read. See the log event usage_report_failed."
+          runbook: docs/operations/monitoring.md#usage-gauges

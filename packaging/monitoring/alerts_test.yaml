@@ -54,6 +54,7 @@ tests:
           - exp_labels: {job: h, quota: all, severity: warning}
             exp_annotations:
               summary: The rate limit quota all rejects requests. Raise it, or limit each client separately.
+              runbook: docs/concepts/quotas.md
 
   - name: "incident-isolation: a staged rule is violated once, promoted, and suspended; a certificate is about to expire"
     interval: 1m

@@ -115,6 +115,6 @@ deployment:
   attention: integration/core/test_attention_command.py
   diagnose: integration/server/test_diagnose.py
   fault drills: integration/chaos/test_operator_drill.py::test_rehearsal_follows_runbook
-  chaos harness: integration/chaos/test_chaos_smoke.py::test_smoke
+  chaos harness, with the health signals: integration/chaos/test_chaos_smoke.py::test_smoke
   benchmarks: integration/benchmarks/test_benchmarks_run.py
   inconsistent records: integration/server/test_inconsistent_records.py

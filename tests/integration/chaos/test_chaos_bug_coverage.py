@@ -18,9 +18,14 @@ _WORKER_SIMULATION = (
     "tests/simulation/test_follower_writes_simulation.py::test_killed_paused_and_partitioned_workers_are_safe[0]"
 )
 
+_KILLED_BY = {mutant.name: mutant.tests for mutant in MUTANTS}
+
 FAILING_TESTS = {
+    "ready-without-audit": _KILLED_BY["ready_without_audit"][0],
+    "stay-unready": _KILLED_BY["audit_recovery_needs_traffic"][0],
+    "count-sealed-voters": _KILLED_BY["tolerance_counts_sealed_voters"][0],
     "outlive-lease": "tests/unit/core/leases/test_core_leases.py::test_credential_is_revoked_at_lease_expiry",
-    "forget-unsent": next(mutant for mutant in MUTANTS if mutant.name == "unsent_is_thrown_away").tests[0],
+    "forget-unsent": _KILLED_BY["unsent_is_thrown_away"][0],
     "decrypt-with-wrong-name": "tests/unit/cluster/replication/test_replication_readiness.py"
     "::test_the_check_reads_every_record_once_and_yields_between_pages",
     "worker-skips-barrier": _WORKER_SIMULATION,

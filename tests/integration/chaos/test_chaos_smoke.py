@@ -9,7 +9,7 @@ import pytest
 from holdfast.chaos import catalogue, outcome
 from holdfast.chaos.hosts import selection
 
-pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", "cc")]
+pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip", "nft", "cc", "promtool")]
 
 CHAOS = [sys.executable, "-m", "holdfast.chaos.cli"]
 SMOKE = [name for name in catalogue.names() if "smoke" in catalogue.load(name).tags]
@@ -35,6 +35,7 @@ def test_smoke(name: str, tmp_path: Path) -> None:
     made = run(name, tmp_path)
     assert made.result is outcome.Result.PASS
     assert made.missed == []
+    assert {"readiness-matches-service", "alerts-match-outages"} <= {each.checker for each in made.judgements}
 
 
 @pytest.mark.exhaustive

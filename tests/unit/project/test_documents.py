@@ -10,6 +10,7 @@ import click
 import pytest
 from support.checkout import tracked
 
+from holdfast.chaos.alert_rules import load_rules
 from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.main import cli as holdfast
 from holdfast.server.main import cli as holdfastd
@@ -49,6 +50,12 @@ def test_pages_that_the_product_names_exist() -> None:
         if missing(ROOT / target, section)
     ]
     assert not dead
+
+
+def test_every_alert_links_to_an_existing_runbook() -> None:
+    for name, rule in load_rules().items():
+        page, separator, section = rule["annotations"]["runbook"].partition("#")
+        assert not missing(ROOT / page, separator + section), name
 
 
 def test_source_files_that_design_pages_name_exist() -> None:
