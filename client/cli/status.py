@@ -60,13 +60,9 @@ def status(app: App, *, ready: bool) -> None:
         context.exit(EXIT_SEALED)
 
 
-def _accepts_tokens(status: SealStatus) -> bool:
-    return bool(status.ready) and status.replication_dr_mode != "secondary"
-
-
 def _read_service(app: App, status: SealStatus) -> ServiceStatus | None:
     """Return the details that need a token, or None: the command works without them."""
-    if not (_accepts_tokens(status) and app.config().token):
+    if not (status.ready and app.config().token):
         return None
     try:
         with app.client(max_retries=0, namespace="", timeout_s=_SERVICE_TIMEOUT_S) as client:
@@ -88,7 +84,7 @@ def _service_facts(service: ServiceStatus | None) -> dict[str, Any]:
 
 def _service_rows(status: SealStatus, service: ServiceStatus | None) -> dict[str, object]:
     if service is None:
-        return {"Vault Mode": "unknown (needs read on sys/service-status)"} if _accepts_tokens(status) else {}
+        return {"Vault Mode": "unknown (needs read on sys/service-status)"} if status.ready else {}
     return {
         "Serves Reads": service.serves_reads,
         "Serves Writes": "unknown" if service.serves_writes is None else service.serves_writes,

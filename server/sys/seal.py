@@ -78,7 +78,7 @@ def next_step(
     if not status.leader_id or status.quorum_contact_age_s > CONTACT_LOST_S:
         return (
             "This node has no contact with a majority. Start the nodes that are down, sealed or not, and"
-            " check their connections with `holdfast operator diagnose`."
+            " check their connections with `holdfast operator diagnose -config=FILE` on each host."
             + (" Unseal it after that." if status.sealed else "")
         )
     if not status.initialized:

@@ -43,6 +43,7 @@ def test_serving_node_has_no_next_step() -> None:
         ({"part": "removed", "sealed": True}, "move its data directory aside"),
         ({"part": "joining", "initialized": False, "leader_id": ""}, "operator raft join node-1"),
         ({"leader_id": ""}, "no contact with a majority"),
+        ({"leader_id": ""}, "diagnose -config"),  # without the flag, it needs a leader
         ({"quorum_contact_age_s": 30.0, "sealed": True}, "Unseal it after that"),
         ({"initialized": False, "sealed": True}, "operator init"),
         ({"sealed": True}, "3 of 5 shares"),

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import os
 import signal
 import socket
@@ -73,6 +74,8 @@ def test_enable_secondary_returns_once_the_data_is_copied(monkeypatch: pytest.Mo
         token = primary("operator replication secondary-token paris")
         result = Holdfast(paris).run("operator replication enable-secondary -format=json -", stdin=token)
         assert (result.code, result.json["data"]["copied"]) == (0, True)
+        at_paris = Holdfast(dataclasses.replace(paris, token=london.token))
+        eventually(lambda: "Failure Tolerance" in at_paris.run("status").out, "a DR secondary shows its tolerance")
 
         london.cluster.nodes[0].kill()
         monkeypatch.setattr(replication, "FAILING_POLLS_MAX", 2)
