@@ -74,6 +74,14 @@ class Fence:
         """
         self._check(lease_fraction=1.0)
 
+    def rejects_writes(self) -> bool:
+        """Return whether `check_writes` raises."""
+        try:
+            self.check_writes()
+        except Unavailable:
+            return True
+        return False
+
     def check_side_effects(self) -> None:
         """Raise Unavailable unless an operation on an external system would end before any secondary
         can be promoted.

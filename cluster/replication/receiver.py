@@ -88,6 +88,7 @@ class Progress:
     received: the number of records received.
     trouble: the last error; empty after recovery.
     primary_level: the feature level in the primary's latest response.
+    primary_fenced: whether the primary says that `stop-writes-after` has stopped it.
     """
 
     state: str = "waiting"
@@ -100,6 +101,7 @@ class Progress:
     checked_at: int = 0
     trouble: str = ""
     primary_level: int = NEWEST_LEVEL
+    primary_fenced: bool = False
 
 
 class Receiver:

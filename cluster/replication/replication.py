@@ -93,6 +93,7 @@ class Replication:
         self._timeline = TimelineWriter(raft, self.state_tracker, runtime)
         self.source = Source(raft, self.state_tracker, self.canaries, self.total, self._timeline, self.site, runtime)
         self.fence = Fence(self.state_tracker, self.source, runtime, self.in_drill)
+        self.source.is_fenced = self.fence.rejects_writes
         self.receiver = Receiver(raft, network, self.state_tracker, self.total, runtime)
         self.reporter = Reporter(
             raft, self.receiver, self.source, self.state_tracker, self.site, self._reported, runtime

@@ -65,6 +65,7 @@ class Reporter:
         self._on_reported = on_reported
         self._runtime = runtime
         self._stamps: dict[str, float] = {}
+        self._fenced: dict[str, bool] = {}
         self._in_flight: dict[str, asyncio.Task[wire.Reported | None]] = {}
         self._last_s = runtime.monotonic()
         self._silent_until_s = float("-inf")
@@ -108,6 +109,7 @@ class Reporter:
                 downstream_revision=self._track_downstream(bookmark) if downstream else None,
             )
             responses = await self._report_to_all(primary, report)
+            progress.primary_fenced = any(map(self._fenced.get, primary.nodes))
             newest = max(responses, key=lambda one: one.head, default=None)
             if newest is not None and newest.head >= report.index:  # otherwise its settings may be outdated
                 await self._on_reported(newest)
@@ -154,11 +156,13 @@ class Reporter:
                 node, wire.REPORT, report, wire.Reported, timeout_s=RESPONSE_TIMEOUT_S
             )
         except PrimaryError as trouble:
+            self._fenced[node] = False
             if trouble.may_have_arrived:
                 self._last_s = self._runtime.monotonic()
             return None
         self._last_s = self._runtime.monotonic()
         self._stamps[node] = response.stamp
+        self._fenced[node] = response.fenced
         return response
 
     def silence(self, seconds: float) -> float:

@@ -115,6 +115,15 @@ class SharedWrites:
         return not self._receiver.progress.trouble and self._receiver.lag_s < LAG_MAX_S
 
     @property
+    def accepts_writes(self) -> bool:
+        """False if the primary is known to be fenced, or at a lower feature level."""
+        return not (self._receiver.progress.primary_fenced or self._is_above_primary_level)
+
+    @property
+    def _is_above_primary_level(self) -> bool:
+        return self._raft.state.feature_level > self._receiver.progress.primary_level
+
+    @property
     def resumes_writes(self) -> bool:
         """Whether every node of this cluster completes a half-committed write when it is retried."""
         return compatibility.resumes_two_part_writes(self._raft.state.feature_level)
@@ -141,7 +150,7 @@ class SharedWrites:
         if not (shared.puts or shared.deletes):
             return await self._raft.propose(own, timeout_s=timeout_s)
         self._check_leads()
-        if self._raft.state.feature_level > self._receiver.progress.primary_level:
+        if self._is_above_primary_level:
             raise Unavailable(
                 "this secondary is at a higher feature level than its primary, which might misread its writes: run"
                 " `holdfast operator feature-level raise` at the primary"
@@ -243,6 +252,11 @@ class SharedWrites:
                 else:
                     primary.leader = node
                     return response
+            if self._receiver.progress.primary_fenced:
+                raise Unavailable(
+                    "this secondary cannot write shared data, because stop-writes-after has stopped its primary: see"
+                    " `holdfast operator replication status` there"
+                )
             if not electing:
                 raise Unavailable(
                     "this secondary cannot write shared data without its primary, and no node of the primary is"

@@ -90,6 +90,8 @@ class Source:
         self.heard: dict[str, SecondaryReport] = {}
         """The latest report of each secondary."""
         self.sent_bytes = 0
+        self.is_fenced: Callable[[], bool] = lambda: False
+        """Set once the fence exists, which itself reads `heard`."""
 
     @property
     def calls(self) -> dict[str, Callable[[str, bytes], Awaitable[bytes]]]:
@@ -265,6 +267,7 @@ class Source:
                 replicated=self.replicated_revision(),
                 reserved_filters=reserve_filters(replication_state.invitations),
                 siblings=replication_state.siblings_of(report.secondary),
+                fenced=self._leads and self.is_fenced(),
             )
         )
 

@@ -263,6 +263,8 @@ class Reported(msgspec.Struct, frozen=True):
     siblings: tuple[Secondary, ...] = ()
     replicated: Count = 0
     reserved_filters: tuple[Invitation, ...] = ()
+    fenced: bool = False
+    """Whether the node leads, and `stop-writes-after` makes it reject writes. Only health signals use it."""
 
 
 class Supersede(msgspec.Struct, frozen=True):

@@ -18,6 +18,11 @@ class Primary(Protocol):
         ...
 
     @property
+    def accepts_writes(self) -> bool:
+        """False if the primary is known to be fenced, or at a lower feature level."""
+        ...
+
+    @property
     def resumes_writes(self) -> bool:
         """Whether every node of this cluster can finish, on a retry, a write that was only partly committed.
 

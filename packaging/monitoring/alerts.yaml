@@ -36,7 +36,7 @@ groups:
           summary: "{{ $labels.instance }} is unsealed but cannot serve. Run `holdfast status` at that node."
           runbook: docs/operations/health.md#a-node-is-not-ready
       - alert: HoldfastWritesRejected
-        expr: max by (job, reason) (holdfast_service_reason{reason=~"disk_low|fenced|primary_unreachable"}) == 1
+        expr: max by (job, reason) (holdfast_service_reason{reason=~"disk_low|fenced|primary_.+"}) == 1
         for: 2m
         labels: {severity: critical}
         annotations:

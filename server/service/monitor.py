@@ -146,7 +146,11 @@ class ServiceMonitor:
         except Unavailable:
             return Reason.FENCED
         primary = self._guards.role().primary
-        return "" if primary is None or primary.reachable else Reason.PRIMARY_UNREACHABLE
+        if primary is None:
+            return ""
+        if not primary.reachable:
+            return Reason.PRIMARY_UNREACHABLE
+        return "" if primary.accepts_writes else Reason.PRIMARY_REJECTS
 
     async def _check_barrier(self) -> str:
         if self._state() in (Reason.UNINITIALIZED, Reason.SEALED, Reason.DR_SECONDARY):

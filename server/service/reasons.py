@@ -29,6 +29,7 @@ class Reason(enum.StrEnum):
     DISK_LOW = "disk_low"
     FENCED = "fenced"
     PRIMARY_UNREACHABLE = "primary_unreachable"
+    PRIMARY_REJECTS = "primary_rejects"
     LEADER_NOT_READY = "leader_not_ready"
 
 
@@ -73,6 +74,10 @@ EXPLANATIONS: dict[str, Explanation] = {
     ),
     Reason.PRIMARY_UNREACHABLE: Explanation(
         "rejects writes of replicated data, because its cluster cannot reach the primary", _SEE_REPLICATION
+    ),
+    Reason.PRIMARY_REJECTS: Explanation(
+        "rejects writes of replicated data, because the primary is fenced or at a lower feature level",
+        "run `holdfast status` at the primary's leader",
     ),
     Reason.LEADER_NOT_READY: Explanation(
         "cannot serve all writes, because the leader is not ready", "run `holdfast status` at the leader"

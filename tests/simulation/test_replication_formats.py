@@ -37,11 +37,12 @@ IGNORED_FIELDS = {
     "Promotion": {"shared_after"},
     "Pull": {"segment", "top_segment"},
     "Pulled": {"segment", "timeline", "top"},
+    "Reported": {"fenced"},
     "Secondary": {"former_downstream"},
     "Supersede": {"siblings", "timeline"},
     "Superseded": {"divergence"},
 }
-"""The fields that may be set at level 2 although 0.3.0 drops them. That disables only what 0.4.0 added."""
+"""The fields that may be set at level 2 although 0.3.0 drops them. That disables only what later releases added."""
 
 
 class Capture:

@@ -212,6 +212,27 @@ def test_performance_secondary_is_unready_during_its_copy_but_not_without_its_pr
     run_sites(scenario)
 
 
+def test_performance_secondary_reports_that_its_primary_is_fenced() -> None:
+    async def scenario(primary: Site, secondary: Site, standby: Site) -> None:
+        await primary.put("a")
+        await secondary.follow(primary, PERFORMANCE)
+        await standby.follow(primary)
+        await primary.write(f"{DR}/primary/config", stop_writes_after="30s")
+        await asyncio.sleep(5)
+        primary.disconnect(standby)
+        await asyncio.sleep(35)
+        with pytest.raises(Unavailable, match="stop-writes-after"):
+            await secondary.put("b")
+        assert await readiness(secondary) == (True, "primary_rejects")
+        assert (await read(secondary))["serves_writes"] is False
+        await primary.write(f"{DR}/primary/config", stop_writes_after="0s")
+        await asyncio.sleep(5)
+        await secondary.put("b")
+        assert await readiness(secondary) == (True, "")
+
+    run_sites(scenario, 3)
+
+
 def test_sealed_followers_lower_tolerance_and_are_not_removed() -> None:
     async def scenario(leader: Site, *followers: Site) -> None:
         cleanup = {"cleanup_dead_servers": True, "min_quorum": 3, "dead_server_last_contact_threshold": "1m"}
