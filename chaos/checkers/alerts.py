@@ -85,5 +85,6 @@ def _find_write_outages(entries: Sequence[Entry]) -> Iterator[Outage]:
     writes = [entry for entry in entries if entry.f in WRITES and entry.op is not None]
     for succeeded, group in groupby(writes, lambda entry: entry.type == "ok"):
         streak = list(group)
-        if not succeeded and len(streak) >= PROBES_MIN and streak[-1].time_s - streak[0].time_s > LASTING_S:
+        seconds = {int(entry.time_s) for entry in streak}  # a stall of the machine fails many writes at once
+        if not succeeded and len(seconds) >= PROBES_MIN and streak[-1].time_s - streak[0].time_s > LASTING_S:
             yield Outage("", streak[0].time_s, streak[-1].time_s)

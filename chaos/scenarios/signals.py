@@ -15,7 +15,7 @@ from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.registers import Registers
 
 RECEIVER = AuditReceiver()
-LIGHT_LOAD = [Audited(clients=1, rate=2.0, enable=RECEIVER.enable), Registers(clients=2, rate=5.0)]
+LIGHT_LOAD = (Audited(clients=1, rate=2.0, enable=RECEIVER.enable), Registers(clients=2, rate=5.0))
 
 SCENARIOS = [
     Scenario(
