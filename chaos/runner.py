@@ -13,11 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.chaos import outcome as outcomes
-from holdfast.chaos.checkers.alerts import AlertsMatchOutages
 from holdfast.chaos.checkers.contract import Checker, Evidence, Measure, NodeEvidence
 from holdfast.chaos.checkers.final_state import serving_after_healing_s
 from holdfast.chaos.checkers.measures import ALWAYS
-from holdfast.chaos.checkers.signals import ReadinessMatchesService
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.cluster import ChaosCluster, ClusterError, deep_merge, wait_serving
 from holdfast.chaos.fault_scheduler import FaultScheduler, plan
@@ -257,7 +255,8 @@ class Run:
                 codes = ", ".join(map(str, sorted(unforeseen)))
                 self.problems.append(f"{node.node_id} exited unexpectedly (exit code {codes}); see its log")
         evidence = Evidence(self.settings.folder, nodes, world.facts if world is not None else {})
-        judgements = [self._checked(checker, history, evidence) for checker in self._list_checkers()]
+        checkers = self.scenario.list_checkers(self.host.capabilities)
+        judgements = [self._checked(checker, history, evidence) for checker in checkers]
         measures = {m.name: self._measured(m, history, evidence) for m in [*ALWAYS, *self.scenario.measures]}
         incident = self.scenario.incident
         return Outcome(
@@ -277,13 +276,6 @@ class Run:
             model=incident.title if incident is not None else "",
             told=compare_timelines(incident, history.entries, self.time_scale) if incident is not None else [],
         )
-
-    def _list_checkers(self) -> list[Checker]:
-        """Return the scenario's checkers and those of the health signals, which no scenario can omit."""
-        checkers = [*self.scenario.invariants, ReadinessMatchesService()]
-        if Capability.PROMTOOL in self.host.capabilities:
-            checkers.append(AlertsMatchOutages())
-        return checkers
 
     def _checked(self, checker: Checker, history: History, evidence: Evidence) -> Judgement:
         try:

@@ -18,8 +18,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
+from holdfast.chaos.checkers.alerts import AlertsMatchOutages
 from holdfast.chaos.checkers.contract import Checker, Measure
+from holdfast.chaos.checkers.signals import ReadinessMatchesService
 from holdfast.chaos.checkers.standard import safe
+from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.incident_timeline import Incident
 from holdfast.chaos.nemesis.contract import Fault, Injection
 from holdfast.chaos.workload.registers import Registers
@@ -123,3 +126,10 @@ class Scenario:
     def all_needs(self) -> frozenset[str]:
         """The host capabilities that the scenario and its faults require."""
         return self.needs.union(*(step.fault.needs for step in self.timeline))
+
+    def list_checkers(self, capabilities: frozenset[str]) -> list[Checker]:
+        """Return the scenario's checkers and those of the health signals, which no scenario can omit."""
+        checkers = [*self.invariants, ReadinessMatchesService()]
+        if Capability.PROMTOOL in capabilities:
+            checkers.append(AlertsMatchOutages())
+        return checkers

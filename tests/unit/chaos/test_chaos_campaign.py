@@ -57,7 +57,7 @@ def test_every_bug_has_self_check_and_control() -> None:
     assert set(CONTROLS) == {CONTROL + bug for bug in BUGS}
     for bug, known in BUGS.items():
         check, control = catalogue.load(SELF_CHECK + bug), catalogue.load(CONTROL + bug)
-        assert set(known.caught_by) <= {checker.name for checker in check.invariants}
+        assert set(known.caught_by) <= {checker.name for checker in check.list_checkers(check.all_needs)}
         assert tuple(check.caught_by) == known.caught_by
         assert [*control.setup] == [*check.setup][:-1], "the last step gives the bug"
         assert not control.caught_by
