@@ -15,7 +15,10 @@ DR = "sys/replication/dr"
 POLL_S = 0.5
 
 FAILING_POLLS_MAX = 60
-"""How many consecutive polls may show a failing copy without progress."""
+"""How many polls may show a failing copy since the last record was received."""
+
+IDLE_POLLS_MAX = 1200
+"""How many polls may pass without a record. The status does not show that the secondary fails to store records."""
 
 _BECOMES = {
     "secondary/enable": "secondary",
@@ -72,28 +75,39 @@ def finish_copy(client: Client, progress: Callable[[int], None] = lambda _record
 
     progress: called with the number of records received so far.
 
-    Raises FailedPrecondition if the copy keeps failing, or if the cluster stops being a secondary.
+    Raises FailedPrecondition if the copy keeps failing or stalls, or if the cluster stops being a secondary.
     """
     failing_polls = 0
-    previous = None
-    while True:
-        both = client.logical.read("sys/replication/status").data or {}
-        status = next((dict(kind) for kind in both.values() if kind["mode"] == "secondary"), None)
-        if status is None:
-            raise FailedPrecondition("another command ended this cluster's role as a secondary: check the status")
-        if status["activity"] == "following" and status.get("copied", status["whole"]):
-            return status
-        position = status["records_received"], status["ranges_compared"]
-        is_failing = status["trouble"] or status["activity"].startswith("waiting")
-        failing_polls = failing_polls + 1 if is_failing and position == previous else 0
-        if failing_polls == FAILING_POLLS_MAX:
+    idle_polls = 0
+    status = _secondary_status(client)
+    while not (status["activity"] == "following" and status.get("copied", status["whole"])):
+        if failing_polls == FAILING_POLLS_MAX or idle_polls == IDLE_POLLS_MAX:
+            cause = status["trouble"] or f"it is {status['activity']} and receives no records; see its leader's log"
             raise FailedPrecondition(
-                f"this cluster is a secondary, but has no current copy: {status['trouble'] or status['activity']}."
+                f"this cluster is a secondary, but has no current copy: {cause}."
                 " It keeps trying: correct the cause, and watch `holdfast operator replication status`"
             )
-        previous = position
         progress(status["records_received"])
         time.sleep(POLL_S)
+        previous = status
+        status = _secondary_status(client)
+        if status["records_received"] != previous["records_received"]:  # each retry compares the same ranges again
+            failing_polls = 0
+            idle_polls = 0
+            continue
+        idle_polls += 1
+        is_comparing = status["activity"] == "copying" and status["ranges_compared"] != previous["ranges_compared"]
+        if status["activity"].startswith("waiting") or (status["trouble"] and not is_comparing):
+            failing_polls += 1
+    return status
+
+
+def _secondary_status(client: Client) -> dict[str, Any]:
+    both = client.logical.read("sys/replication/status").data or {}
+    status = next((dict(kind) for kind in both.values() if kind["mode"] == "secondary"), None)
+    if status is None:
+        raise FailedPrecondition("another command ended this cluster's role as a secondary: check the status")
+    return status
 
 
 def promote(secondary: Client, shares: Sequence[str]) -> None:

@@ -300,7 +300,8 @@ def update_primary(
     """Point this secondary at a different primary.
 
     TOKEN is the new primary's activation token. Changes that the new primary lacks are retained as unsent changes. An
-    unrelated primary replaces all of this cluster's data, which needs -confirm.
+    unrelated primary replaces all of this cluster's data, which needs -confirm. An empty TOKEN only detaches this
+    secondary from its primary.
 
     \b
     Example:
@@ -390,7 +391,9 @@ def _follow(app: App, path: str, data: Mapping[str, Any], *, performance: bool, 
     """Give this cluster a primary. An empty token only detaches it, so nothing is copied."""
     with app.client() as client:
         state = change(client, path, data, base=_base(performance))
-        if wait and data["token"]:
+        if not data["token"]:
+            app.caution("the token was empty, so this secondary now has no primary and receives no data.")
+        elif wait:
             line = ProgressLine()
             try:
                 state = finish_copy(client, lambda records: line.print_message(f"Copied {records:,} records"))

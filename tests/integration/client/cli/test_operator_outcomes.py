@@ -83,6 +83,10 @@ def test_enable_secondary_returns_once_the_data_is_copied(monkeypatch: pytest.Mo
             eventually(lambda: client.logical.read(f"{replication.DR}/status").data["trouble"], "the loss is noticed")
             with pytest.raises(replication.FailedPrecondition, match="has no current copy"):
                 replication.finish_copy(client)
+            operation = f"-dr-operation-token={replication.operation_token(client, paris.shares)}"
+        detached = Holdfast(paris).run(f"operator replication update-primary {operation} -", stdin="")
+        assert detached.code == 0
+        assert "the token was empty" in detached.err
 
 
 @contextlib.contextmanager
