@@ -25,6 +25,9 @@ from holdfast.storage.barrier import Barrier
 REQUEST_WAIT_S_MAX = 25.0
 """The longest wait inside a promotion request; a client would time out soon after."""
 
+_NO_AUTOMATIC_RETRY_S = 61
+"""A delay after which gRPC clients retry no write. With a shorter one, they would sleep before reading the status."""
+
 _IN_PROGRESS = (
     "The promotion is in progress, and this cluster is not a primary yet. It has begun to fence the old primary, and"
     " finishes in about {} s. To undo that, run `holdfast operator replication cancel-promotion`."
@@ -71,13 +74,15 @@ class Promoter:
         """Return the error for a promotion that outlasts a request whose success would mean that it has finished.
 
         On OutcomeUnknown, the gRPC clients of every release read the status, and those that can wait do so. A retry
-        after the hinted delay joins the promotion.
+        after the delay in the message joins the promotion.
         """
         left_s = self._replication.transitions.promotion_wait.left_s or 0
         retry_s = max(1, math.ceil(left_s - REQUEST_WAIT_S_MAX / 2))
         advice = f"Repeat the request in {retry_s} s, or poll the status until the mode is primary."
-        error = Unavailable if vault_api else OutcomeUnknown
-        return error(" ".join((*warnings, advice)), retry_after_ms=retry_s * 1000)
+        message = " ".join((*warnings, advice))
+        if vault_api:
+            return Unavailable(message, retry_after_ms=retry_s * 1000)
+        return OutcomeUnknown(message, retry_after_ms=max(retry_s, _NO_AUTOMATIC_RETRY_S) * 1000)
 
     def cancel(self) -> None:
         """Cancel the waiting promotion. Raises FailedPrecondition."""

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.client import replication
+from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.proto.errors import AuditFailed, FailedPrecondition, NoLeader, OutcomeUnknown, Unavailable
 from holdfast.server.replication.readiness import CANNOT_AUDIT
 
@@ -189,12 +190,18 @@ def test_readiness_reports_a_lost_audit_receiver_and_the_promotion_works_without
 @pytest.mark.parametrize(("vault_api", "error"), [(False, OutcomeUnknown), (True, Unavailable)])
 def test_long_promotion_succeeds_only_once_the_cluster_is_a_primary(vault_api: bool, error: type) -> None:
     async def test(london: Site, paris: Site) -> None:
-        await follow_with_fence(paris, london, 60)
+        await follow_with_fence(paris, london, 30)
         data = {"dr_operation_token": await paris.operation_token()}
         with pytest.raises(error, match="not a primary yet") as raised:
             await paris.cluster.request("update", PROMOTE, data, lenient=vault_api)
         assert (await paris.status())["promotion"]["state"] == "waiting"
-        await asyncio.sleep(raised.value.retry_after_ms / 1000)
+        advised_s = int(raised.value.message.partition("Repeat the request in ")[2].split()[0])
+        hinted_s = raised.value.retry_after_ms / 1000
+        if vault_api:
+            assert hinted_s == advised_s
+        else:
+            assert advised_s < REQUEST_AGE_S_MAX < hinted_s, "`promote -no-wait` of 0.4.0 returns at once"
+        await asyncio.sleep(advised_s)
         assert (await paris.recover(PROMOTE, **data)).data["mode"] == "primary"
 
     run_sites(test)
