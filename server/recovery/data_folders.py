@@ -205,7 +205,8 @@ def check_complete(plan: Plan, data_dir: Path) -> None:
             f"{' or '.join(holders)} has it: copy it from {RESTORE_FOLDER}/ of that data folder"
             if holders
             else "No survivor has it: copy it from where it was restored from (under another name, the "
-            f"SHA-256 decides), or from {RESTORE_FOLDER}/ of a lost node's data folder"
+            "SHA-256 decides; extract an archive from Vault's API with `tar -xzOf FILE --exclude=SHA256SUMS.sealed`),"
+            f" or from {RESTORE_FOLDER}/ of a lost node's data folder"
         )
         otherwise = "" if holders else f". If the file is lost, see {GIVE_UP_RESTORE}"
         raise FailedPrecondition(
