@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.upgrade.survey import Survey, is_kv_v1
+from holdfast.proto.errors import HoldfastError
 
 
 class Outage(NamedTuple):
@@ -50,6 +51,9 @@ def members(survey: Survey) -> Findings:
 def configuration(survey: Survey) -> Findings:
     """Find what would keep the node from starting."""
     yield from map(Outage, survey.node["errors"])
+    address = survey.node.get("cluster_address")
+    if address and all(peer.cluster_address != address for peer in survey.client.raft.list_peers().peers):
+        survey.gaps.append(f"this node's peers: the cluster at -address has no member at {address}")
 
 
 def _valid_node(survey: Survey) -> dict[str, Any]:
@@ -88,9 +92,8 @@ def audit_destinations(survey: Survey) -> Findings:
 
 
 def _uses_local_file(options: Mapping[str, str]) -> bool:
-    return any(
-        options.get(name, "").startswith(("/", "unix:")) for name in ("file_path", "authorization_file", "address")
-    )
+    names = ("file_path", "path", "authorization_file", "address")
+    return any(options.get(name, "").startswith(("/", "unix:")) for name in names)
 
 
 def audit_devices(survey: Survey) -> Findings:
@@ -224,7 +227,12 @@ def vault_import(survey: Survey) -> Findings:
 def irrevocable_leases(survey: Survey) -> Findings:
     """Count the leases whose revocation was given up."""
     for namespace in survey.namespaces():
-        data = survey.client.logical.read(f"{namespace}sys/leases/count", {"type": "irrevocable"}).data or {}
+        path = f"{namespace}sys/leases/count"
+        try:
+            data = survey.client.logical.read(path, {"type": "irrevocable"}).data or {}
+        except HoldfastError as error:
+            survey.gaps.append(f"{path}: {error.message}")
+            continue
         if data["lease_count"]:
             yield f"{namespace}sys/leases?type=irrevocable: {data['lease_count']}"
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from holdfast.client.upgrade.changes import CHANGES, PRECONDITIONS, SUPPORTED_LEVELS, Change
-from holdfast.client.upgrade.checks import Outage
+from holdfast.client.upgrade.checks import Outage, configuration
 from holdfast.client.upgrade.survey import Survey
-from holdfast.proto.errors import HoldfastError, NotFound, Unimplemented
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
 
 
 @dataclass
@@ -51,11 +51,17 @@ def _lowest_supported_level(survey: Survey) -> int:
         status = survey.client.logical.read("sys/feature-level").data or {}
     except (NotFound, Unimplemented):
         return 1
+    except PermissionDenied as error:
+        raise PermissionDenied(
+            "nothing was checked: use a token of the root namespace with read and sudo on sys/feature-level, sys/audit"
+            f" and sys/storage/raft/configuration ({error.message})"
+        ) from None
     return int(min(member["supported_level"] or status["level"] for member in status["members"]))
 
 
 def _run(change: Change, survey: Survey) -> Result:
-    result = Result(change.area, change.advice, change.is_required)
+    is_requested = change.check is configuration and survey.config is not None
+    result = Result(change.area, change.advice, change.is_required or is_requested)
     if isinstance(change.check, str):
         result.not_checked.append(change.check)
         return result

@@ -9,6 +9,7 @@ from typing import Any, Protocol, cast
 
 from holdfast.common.durations import parse_seconds
 from holdfast.core.audit import table
+from holdfast.core.plugin.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
 from holdfast.server import audit_settings, config_file, preflight, vault_config
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
@@ -30,7 +31,13 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
     settings: dict[str, list[str]] = {"default_ttl": [], "transit_seals": [], "public_metrics": []}
     if file.is_dir() or vault_config.is_vault_config(file, file.read_text(encoding="utf-8")):
         settings = _translated_settings(config)
-    return {"errors": [], "node_id": config.node_id, "audit": _audit_problems(config, file, devices), **settings}
+    return {
+        "errors": [],
+        "node_id": config.node_id,
+        "cluster_address": config.cluster.advertise,
+        "audit": _audit_problems(config, file, devices),
+        **settings,
+    }
 
 
 def _translated_settings(config: NodeConfig) -> dict[str, list[str]]:
@@ -51,10 +58,7 @@ def _audit_problems(config: NodeConfig, file: Path, devices: Mapping[str, Any]) 
     own = audit_settings.own_paths(config, file.resolve())
     settings = audit_settings.device_settings(config.audit, config.node_id, own)
     enabled = {
-        path: (
-            table.Device(type=one["type"], uuid="", created="", options=one["options"]),
-            settings["types"][one["type"]],
-        )
+        path: (_stored_device(one, settings["types"][one["type"]]), settings["types"][one["type"]])
         for path, one in devices.items()
         if not one.get("declared")  # by the node that responded
     }
@@ -69,3 +73,11 @@ def _audit_problems(config: NodeConfig, file: Path, devices: Mapping[str, Any]) 
         else:
             problems[path] = ""
     return problems
+
+
+def _stored_device(entry: Mapping[str, Any], kind: AuditDeviceType) -> table.Device:
+    """Return the device of an entry in `sys/audit`, which shows the options as they were written."""
+    written = {"file_path": entry["options"]["path"]} if "path" in entry["options"] else {}
+    written |= entry["options"]
+    options = {name: value for name, value in written.items() if name in kind.options}
+    return table.Device(type=entry["type"], uuid="", created="", options=options)

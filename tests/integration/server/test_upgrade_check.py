@@ -9,6 +9,8 @@ from support.command import Holdfast
 from support.released import install
 from support.running import Running, configure, eventually, running_cluster
 
+from holdfast.client.local import LocalCluster
+
 pytestmark = pytest.mark.slow
 
 DATABASE = {
@@ -110,7 +112,9 @@ def test_check_of_0_3_0_names_the_affected_objects_and_predicts_the_audit_device
         assert set(check(running)) == {"members", "configuration"}
 
 
-def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration() -> None:
+def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.4.0")) as running, running.client() as client:
         (node,) = running.cluster.nodes
         running.set_vault_mode(enabled=True)
@@ -123,11 +127,29 @@ def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration() -> N
         assert results["default TTL"]["affected"] == ["secret/"]
         assert "wildcards" not in results
 
+        token = client.logical.write("auth/token/create", {"policies": ["default"]}).auth["client_token"]
+        assert "sudo on sys/feature-level" in Holdfast(running)("operator upgrade-check", code=2, HOLDFAST_TOKEN=token)
+
         policy = 'path "sys/feature-level" { capabilities = ["read", "sudo"] }'
+        policy += ' path "sys/namespaces/*" { capabilities = ["list"] }'
         client.logical.write("sys/policies/acl/level", {"policy": policy})
         token = client.logical.write("auth/token/create", {"policies": ["level"]}).auth["client_token"]
-        gaps = check(running, code=2, HOLDFAST_TOKEN=token)["database connections"]["not_checked"]
-        assert any(gap.startswith("sys/mounts: ") for gap in gaps)
+        client.logical.write("sys/namespaces/team", {})
+        results = check(running, code=2, HOLDFAST_TOKEN=token)
+        assert any(gap.startswith("sys/mounts: ") for gap in results["database connections"]["not_checked"])
+        denied = {gap.partition(":")[0] for gap in results["irrevocable leases"]["not_checked"]}
+        assert {"sys/leases/count", "team/sys/leases/count"} <= denied
+
+        check(running, f"-config={node.config_file}")
+        (foreign,) = LocalCluster.create(tmp_path / "other", 1).nodes
+        results = check(running, f"-config={foreign.config_file}", code=2)
+        assert "has no member at" in results["configuration"]["not_checked"][0]
+
+        plugin = tmp_path / "crashing.py"
+        plugin.write_text("import os\nos._exit(9)\n")
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+        configure(node, plugins=["crashing:Engine"])
+        assert "code 9" in check(running, f"-config={node.config_file}", code=2)["configuration"]["not_checked"][0]
 
         configure(node, plugins=["not_installed:Engine"])
         assert "not_installed" in check(running, f"-config={node.config_file}", code=1)["configuration"]["outages"][0]

@@ -50,10 +50,12 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
         seal "transit" {{ address = "http://127.0.0.1" key_name = "k" token = "t" }}
     """)
     devices = {"file/": {"type": "file", "options": {"file_path": f"{tmp_path}/audit.log", "hmac_accessor": "true"}}}
+    devices["vault/"] = {"type": "file", "options": {"path": f"{tmp_path}/b.log", "elide_list_responses": "true"}}
     assert review_node(file, devices) == {
         "errors": [],
         "node_id": "n1",
-        "audit": {"file/": ""},
+        "cluster_address": "127.0.0.1:2",
+        "audit": {"file/": "", "vault/": ""},
         "default_ttl": ["max_lease_ttl"],
         "transit_seals": ["seal transit"],
         "public_metrics": ["listener 127.0.0.1:1"],
