@@ -41,6 +41,42 @@ _OTHER_NODES = re.compile(rb"^(role:(?!master)|connected_slaves:[1-9]|cluster_en
 log = structlog.stdlib.get_logger(__name__)
 
 
+class _AclFiles:
+    """Saves users to the servers' ACL files, so that a restart does not undo a change.
+
+    A server reports a read-only file like a full disk. A file counts as read-only until a save has succeeded.
+    """
+
+    def __init__(self) -> None:
+        self._writable: set[str] = set()
+
+    def save(self, connection: Any) -> HoldfastError | None:
+        """Log a failure, and return it if the file may hold users from an earlier save."""
+        server = _address(connection)
+        failure: HoldfastError | None = None
+        try:
+            connection.send_command("ACL", "SAVE")
+            connection.read_response()
+        except redis.exceptions.NoPermissionError:
+            pass
+        except redis.ResponseError as error:
+            if _NO_ACL_FILE in str(error):
+                return None
+            if server in self._writable:
+                failure = FailedPrecondition(
+                    "the database cannot write its ACL file: see its log. If the file is meant to be read-only, add"
+                    " -acl|save to the connection's user"
+                )
+        except _FAILURES:
+            failure = Unavailable("the connection to the database was lost: check that the server is healthy")
+        else:
+            self._writable.add(server)
+            return None
+        remedy = "to keep changes across a restart, make the ACL file writable and grant +acl|save to the engine's user"
+        log.warning("database_acl_not_saved", server=server, message=failure.message if failure else remedy)
+        return failure
+
+
 class RedisDriver:
     """Implements `UserDriver`, which documents the methods. As in Vault, only creation statements are used."""
 
@@ -54,6 +90,7 @@ class RedisDriver:
 
     def __init__(self) -> None:
         self._threads = Threads()
+        self._files = _AclFiles()
 
     def check(self, config: Config) -> None:
         _tls_context(_parse_server(config), config)
@@ -78,7 +115,7 @@ class RedisDriver:
         await self._threads(_verify, config, until)
 
     async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
-        await self._threads(_create, config, user, until)
+        await self._threads(_create, self._files, config, user, until)
 
     async def set_password(
         self,
@@ -88,7 +125,7 @@ class RedisDriver:
         statements: Sequence[str],  # noqa: ARG002
         until: Deadline,
     ) -> None:
-        await self._threads(_set_password, config, username, password, until)
+        await self._threads(_set_password, self._files, config, username, password, until)
 
     async def set_expiration(
         self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
@@ -98,7 +135,7 @@ class RedisDriver:
     async def delete(
         self, config: Config, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        return await self._threads(_delete, config, list(users), until)
+        return await self._threads(_delete, self._files, config, list(users), until)
 
 
 DRIVER = RedisDriver()
@@ -168,24 +205,24 @@ def _verify(config: Config, until: Deadline) -> None:
             log.warning("database_has_other_nodes", server=_address(connection), message=message)
 
 
-def _create(config: Config, user: NewUser, until: Deadline) -> None:
+def _create(files: _AclFiles, config: Config, user: NewUser, until: Deadline) -> None:
     with _connect(config, until) as connection:
         # SETUSER would add to an existing user, whom the revocation would then delete.
         if config.username_template and _exists(connection, user.name, until):
             raise NothingDone(FailedPrecondition("the user already exists: add {{random 20}} to username_template"))
         _acl(connection, until, "SETUSER", user.name, "ON", _hash_rule(user.password), *_parse_rules(user.statements))
-        _save(connection)
+        files.save(connection)
 
 
-def _set_password(config: Config, username: str, password: str, until: Deadline) -> None:
+def _set_password(files: _AclFiles, config: Config, username: str, password: str, until: Deadline) -> None:
     with _connect(config, until) as connection:
         if not _exists(connection, username, until):
             raise NothingDone(FailedPrecondition("the database has no user with this name: create the user first"))
         _acl(connection, until, "SETUSER", username, "RESETPASS", _hash_rule(password))
-        _save(connection)
+        files.save(connection)
 
 
-def _delete(config: Config, names: Sequence[str], until: Deadline) -> dict[str, HoldfastError | None]:
+def _delete(files: _AclFiles, config: Config, names: Sequence[str], until: Deadline) -> dict[str, HoldfastError | None]:
     outcomes: dict[str, HoldfastError | None] = {}
     with _connect(config, until) as connection:
         for name in names:
@@ -197,35 +234,8 @@ def _delete(config: Config, names: Sequence[str], until: Deadline) -> dict[str, 
             except Unavailable as error:
                 outcomes[name] = error
                 return {name: outcome or error for name, outcome in outcomes.items()}  # nothing was saved
-        unsaved = _save(connection)
+        unsaved = files.save(connection)
     return {name: outcome or unsaved for name, outcome in outcomes.items()}
-
-
-def _save(connection: Any) -> HoldfastError | None:
-    """Write the users to the server's ACL file, if it has one, so that a restart does not undo a change.
-
-    Log a failure, and return it unless the user may not save. A new password works in any case.
-    """
-    failure: HoldfastError | None
-    try:
-        connection.send_command("ACL", "SAVE")
-        connection.read_response()
-    except redis.exceptions.NoPermissionError:
-        failure = None
-    except redis.ResponseError as error:
-        if _NO_ACL_FILE in str(error):
-            return None
-        failure = FailedPrecondition(
-            "the database cannot write its ACL file: see its log. If the file is meant to be read-only, add"
-            " -acl|save to the connection's user"
-        )
-    except _FAILURES:
-        failure = Unavailable("the connection to the database was lost: check that the server is healthy")
-    else:
-        return None
-    remedy = "if the server has a writable ACL file, grant +acl|save to the connection's user"
-    log.warning("database_acl_not_saved", server=_address(connection), message=failure.message if failure else remedy)
-    return failure
 
 
 def _address(connection: _Connection) -> str:

@@ -301,6 +301,18 @@ async def test_valkey_revocation_fails_until_it_is_saved(tmp_path: Path) -> None
         assert name not in (directory / "acl").read_text()
 
 
+async def test_valkey_revocation_succeeds_if_the_acl_file_was_never_writable(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr("holdfast.engines.database.redis.DRIVER._files._writable", set())  # a port may be reused
+    directory = tmp_path / "present"
+    directory.mkdir()
+    with valkey_server(directory / "acl") as server:
+        directory.rename(tmp_path / "hidden")
+        rig = await start(server)
+        name, password, lease_id = await issue(rig)
+        await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+        assert not server.logs_in(name, password)
+
+
 async def test_valkey_replica_is_reported(valkey: Valkey) -> None:
     with valkey_server() as server, capture_logs() as logs:
         await start(server)
