@@ -20,7 +20,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
-from holdfast.core.plugin.attention import AttentionContext, Item
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.barrier import Barrier
@@ -29,6 +29,8 @@ from holdfast.storage.transaction import Transaction
 
 RECORDS_MAX = 2000
 """The number of records that one request checks."""
+
+HIDDEN_ERROR = "the last attempt failed: you need read on this path to see the error"
 
 _RECORDS_PER_TURN = 10
 _CURSOR_LABEL = b"sys/attention"
@@ -143,7 +145,9 @@ class _Page:
         await self._count_work()
         async with aclosing(scan.run(self._txn, after)) as records:
             async for name, items in records:
-                self.items += [self._to_response(scan, item) for item in items if await self._is_visible(scan, item)]
+                for item in items:
+                    if await self._is_visible(scan, item):
+                        self.items.append(await self._to_response(scan, item))
                 await self._count_work()
                 if self._work >= RECORDS_MAX:
                     return name
@@ -165,12 +169,20 @@ class _Page:
             self._allowed[request] = not is_locked and await self._ctx.allows(*request)
         return self._allowed[request]
 
-    def _to_response(self, scan: Scan, item: Item) -> dict[str, Any]:
+    async def _visible_error(self, item: Item, path: str) -> str:
+        """Return the last error if the caller may read the object, because it can describe the object's settings."""
+        has_read_route = item.subject.kind not in (Kind.LEASE, Kind.MOUNT)
+        if item.last_error and has_read_route and not await self._ctx.allows(Operation.READ, f"/{path}"):
+            return HIDDEN_ERROR
+        return item.last_error
+
+    async def _to_response(self, scan: Scan, item: Item) -> dict[str, Any]:
+        path = (scan.base + item.subject.path).removeprefix(self._ctx.scope.path) or "sys/leases/"
         return {
-            "path": (scan.base + item.subject.path).removeprefix(self._ctx.scope.path) or "sys/leases/",
+            "path": path,
             "kind": item.subject.kind.value,
             "reason": item.reason.value,
             "due": "" if item.due is None else rfc3339(item.due),
-            "last_error": item.last_error,
+            "last_error": await self._visible_error(item, path),
             "detail": item.detail,
         }

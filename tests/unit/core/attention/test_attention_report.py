@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 from support.node.attention import attention_items, attention_paths, edit_mount
+from support.node.engines import rotation_node
 from support.node.leases import issue_lease, lease_node
 
 from holdfast.core.attention import engine
@@ -62,6 +63,22 @@ OPEN, HIDDEN, OF_TEAM = "secret/metadata/open/a", "secret/metadata/private/a", "
 async def test_caller_sees_only_what_it_may_list(rules: dict[str, str], visible: list[str]) -> None:
     node = await node_with_expired(OPEN, HIDDEN, OF_TEAM)
     assert await attention_paths(node, token=await token_with(node, rules)) == visible
+
+
+@pytest.mark.parametrize(
+    ("capabilities", "address", "is_shown"),
+    [("read", "10.0.0.1:1", True), ("deny", "10.0.0.1:1", False), ("read", "192.0.2.1:1", False)],
+)
+async def test_error_is_shown_only_to_readers_of_the_object(capabilities: str, address: str, is_shown: bool) -> None:
+    node = await rotation_node()
+    await node.ask("update", "secret/metadata/app", {"max_versions": 5})
+    await node.ask("update", "secret/rotation/app")
+    await node.jobs.run_periodic(20)
+    token = await token_with(node, {"secret/metadata/": "list", "secret/metadata/app": capabilities})
+    rule = {"path": "secret/app", "cidrs": ["10.0.0.0/8"], "mode": "enforced"}
+    await node.ask("update", "sys/network-rules/rule/office", rule, remote_address="10.0.0.1:1")
+    (item,) = await attention_items(node, token=token, remote_address=address)
+    assert ("no current value" if is_shown else "you need read") in item["last_error"]
 
 
 async def test_report_needs_its_own_grant() -> None:
