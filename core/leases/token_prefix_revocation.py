@@ -12,6 +12,9 @@ Below feature level 3, see `token_prefix_scan.py`.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import partial
+
 import msgspec
 
 from holdfast.core.leases import token_prefix_scan
@@ -20,10 +23,12 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.token_prefix_scan import count_response, find_tokens, revoke_page
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.tokens import global_store, revoked_prefixes
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import tokens_prefix
+from holdfast.proto.errors import Conflict, OutcomeUnknown, Unavailable
 from holdfast.storage import compatibility
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.transaction import Transaction
@@ -63,8 +68,10 @@ async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> R
     revoked_prefixes.save(view, stored)
     txn.view(LEASES_PREFIX).put(f"{_PENDING}/{_name(ctx.scope)}", ctx.scope.path.encode())
     found = await find_tokens(txn, ctx.scope, lambda entry: revoked.covers(entry) and not before.covers(entry))
-    global_count = await global_store.revoke_prefix(txn, ctx.scope, prefix)
-    response = Response() if found is None else count_response(len(found) + global_count)
+    global_count = await txn.unchecked(global_store.count_below(txn, ctx.scope, prefix))
+    response = Response() if found is None else count_response(len(found) + (global_count or 0))
+    if global_count is not None:
+        return msgspec.structs.replace(response, follow_up=partial(_revoke_global_keys, ctx.scope))
     if stored == revoked:
         return response
 
@@ -72,6 +79,18 @@ async def revoke_tokens(ctx: HandlerContext, txn: Transaction, prefix: str) -> R
         return revoked.covers(entry) and not stored.covers(entry)
 
     return await token_prefix_scan.also_revoke(txn, ctx.scope, is_missed, response)
+
+
+async def _revoke_global_keys(scope: Scope, commit: Commit) -> Sequence[str]:
+    """Revoke the replicated keys in a separate write, so that a secondary needs no primary to revoke its own tokens."""
+    try:
+        await commit(partial(global_store.revoke_all, scope=scope))
+    except (Conflict, OutcomeUnknown, Unavailable) as error:
+        raise FollowUpFailed(
+            f"this cluster's tokens are revoked, but access keys with all_regions may still be valid ({error.reason}):"
+            " repeat the request at the primary"
+        ) from None
+    return ()
 
 
 async def run_step(txn: Transaction) -> bool:

@@ -23,7 +23,7 @@ from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.role import ClusterRole, Primary, has_shared_key
 from holdfast.core.request import Operation, Response
-from holdfast.core.tokens import AuthenticatedToken, store
+from holdfast.core.tokens import AuthenticatedToken, global_store, store
 from holdfast.proto.errors import (
     Fatal,
     HoldfastError,
@@ -169,7 +169,13 @@ def _has_abandoned_use(write: Write, token: AuthenticatedToken) -> bool:
 def _needs_confirmation(write: Write, admitted: Admitted) -> bool:
     route = admitted.route
     writes = admitted.context.operation.writes and not route.spec.reads and route.spec.action is None
-    return writes and not write.caught_up and route.view_prefix.startswith("shared/")
+    return writes and not write.caught_up and (route.view_prefix.startswith("shared/") or _names_global_key(admitted))
+
+
+def _names_global_key(admitted: Admitted) -> bool:
+    """Return whether a request to a cluster-local system mount acts on a token of the replicated store."""
+    accessor = admitted.context.data.get("accessor")
+    return admitted.route.mount is None and isinstance(accessor, str) and global_store.is_global(accessor)
 
 
 def _acknowledges(admitted: Admitted, response: Response) -> bool:

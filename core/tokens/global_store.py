@@ -93,15 +93,21 @@ async def revoke(view: StorageView, token: AuthenticatedToken) -> None:
     view.delete(f"ended/{token.hash}")
 
 
-async def revoke_prefix(txn: Transaction, scope: Scope, prefix: str) -> int:
-    """Revoke the tokens whose creation path is below a prefix, and return their number."""
-    if not revoked_prefixes.is_below(store.ACCESS_KEY_PATH, prefix):
-        return 0
+async def count_below(txn: Transaction, scope: Scope, prefix: str) -> int | None:
+    """Return the number of tokens that were created below a path prefix, or None if there never was one."""
     view = view_of(txn, scope)
-    tokens = await _load_all(view)
-    for token in tokens:
+    if not revoked_prefixes.is_below(store.ACCESS_KEY_PATH, prefix) or not await is_initialized(view):
+        return None
+    return len(await view.list("id", limit=KEYS_MAX))
+
+
+async def revoke_all(txn: Transaction, scope: Scope) -> None:
+    """Revoke every token of a namespace's replicated store."""
+    txn.check_listings()
+    view = view_of(txn, scope)
+    for token in await _load_all(view):
         await revoke(view, token)
-    return len(tokens)
+    view.put("salt", _SALT)  # makes the primary validate a secondary's listing, even if that was empty
 
 
 async def _load_all(view: StorageView) -> list[AuthenticatedToken]:

@@ -1,14 +1,24 @@
 """Access keys for all regions. `test_aws_regional_failover.py` uses one in two real clusters."""
 
+import asyncio
 from typing import Any
 
 import pytest
+from support.clusters import primary_and_secondary
 from support.core_node import CoreNode
 from support.feature_levels import set_level
+from support.virtual_time import virtual
 
 from holdfast.core.pipeline.role import has_shared_key
 from holdfast.core.tokens import global_store
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+    Unavailable,
+)
 from holdfast.storage.feature_level import FeatureLevel
 
 PATH = "auth/token/access-key"
@@ -110,3 +120,37 @@ async def test_key_needs_sudo_and_feature_level() -> None:
     await set_level(node, FeatureLevel.V0_4)
     with pytest.raises(FailedPrecondition, match="feature level 4"):
         await node.ask("update", PATH, GLOBAL)
+
+
+@virtual
+async def test_cut_off_secondary_revokes_its_own_keys_by_prefix() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        key = await primary.ask("update", PATH, GLOBAL)
+        await secondary.catch_up(primary)
+        local = await secondary.ask("update", PATH, {"policies": ["default"]})
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        with pytest.raises(FailedPrecondition, match="all_regions may still be valid"):
+            await secondary.ask("update", f"sys/leases/revoke-prefix/{PATH}")
+        assert not await renews(secondary, local)
+        secondary.reconnect(primary)
+        await secondary.ask("update", f"sys/leases/revoke-prefix/{PATH}")
+        assert not await renews(primary, key)
+
+
+@pytest.mark.parametrize("path", ["auth/token/revoke-accessor", f"sys/leases/revoke-prefix/{PATH}"])
+@virtual
+async def test_secondary_does_not_report_an_unreplicated_key_as_gone(path: str) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", PATH, GLOBAL)
+        await primary.ask("update", f"sys/leases/revoke-prefix/{PATH}")
+        await secondary.catch_up(primary)
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        key = await primary.ask("update", PATH, GLOBAL)
+        data = {"accessor": key["accessor"]} if "accessor" in path else {}
+        with pytest.raises((FailedPrecondition, Unavailable), match="primary"):
+            await secondary.ask("update", path, data)
+        secondary.reconnect(primary)
+        await secondary.ask("update", path, data)
+        assert not await renews(primary, key)
