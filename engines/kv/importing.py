@@ -19,6 +19,7 @@ from holdfast.engines.kv.attribution import ACTOR, Actor, caller_as_actor, impor
 from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.data_writes import check_version_id
 from holdfast.engines.kv.fields import SETTINGS, WRITE, Timestamp, settings
+from holdfast.engines.kv.key_change import warn_of_other_keys
 from holdfast.engines.kv.records import load_for_update, new_secret, prune, read_settings, store, version_data_key
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.secret import Secret
@@ -126,7 +127,8 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.data["stages"] is not None:
         secret = _with_stages(secret, ctx.data["stages"])
     store(ctx, view, before, _with_authors(ctx, secret))
-    return Response(data=version_metadata(secret, secret.current))
+    warnings = () if ctx.data["key"] is None else warn_of_other_keys(secret)
+    return Response(data=version_metadata(secret, secret.current), warnings=warnings)
 
 
 async def _content_of(ctx: HandlerContext, entry: Mapping[str, Any]) -> Content | None:

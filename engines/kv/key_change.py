@@ -12,7 +12,8 @@ from holdfast.proto.errors import PermissionDenied
 BYTES_MAX = 1536 * 1024
 """The version data that one request writes, which leaves room in its batch for the metadata."""
 
-_UNUSABLE = "a key is missing or unusable, or you may not use it. Set the key again with access to both keys"
+_OTHER_ROUTE = "set the key again with an update of metadata/<path>"
+_DENIED = "you may not use one of the keys. Set the key again with access to both keys"
 _TOO_LARGE = "the versions are too large for one write. Set the key again to continue"
 
 
@@ -25,13 +26,14 @@ async def reencrypt_staged(
     written_bytes: the version data that the request has already written.
     """
     warnings = []
-    for number in dict.fromkeys(secret.labels().values()):
-        version = secret.versions[number]
-        if version.destroyed or version.key == secret.key:
+    for number in _staged_with_other_key(secret):
+        try:
+            record = await _reencrypt(ctx, view, secret, number)
+        except (PermissionDenied, *KEY_ERRORS) as error:
+            warnings.append(_warning(number, _DENIED if isinstance(error, PermissionDenied) else error.message))
             continue
-        record = await _reencrypt(ctx, view, secret, number)
-        if record is None or written_bytes + len(record) > BYTES_MAX:
-            warnings.append(f"version {number} was not re-encrypted: {_UNUSABLE if record is None else _TOO_LARGE}")
+        if written_bytes + len(record) > BYTES_MAX:
+            warnings.append(_warning(number, _TOO_LARGE))
             continue
         view.put(version_data_key(secret, number), record)
         written_bytes += len(record)
@@ -39,15 +41,26 @@ async def reencrypt_staged(
     return secret, tuple(warnings)
 
 
-async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> bytes | None:
-    """Return a version's data under the secret's key, or None if the caller cannot use one of the two keys."""
+def warn_of_other_keys(secret: Secret) -> tuple[str, ...]:
+    """Return the warnings for a request that sets the key, but does not re-encrypt."""
+    return tuple(_warning(number, _OTHER_ROUTE) for number in _staged_with_other_key(secret))
+
+
+def _staged_with_other_key(secret: Secret) -> list[int]:
+    staged = {number: secret.versions[number] for number in secret.labels().values()}
+    return [number for number, version in staged.items() if not version.destroyed and version.key != secret.key]
+
+
+def _warning(number: int, cause: str) -> str:
+    return f"version {number} was not re-encrypted: {cause}"
+
+
+async def _reencrypt(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> bytes:
+    """Return a version's data under the secret's key. Raises PermissionDenied and KEY_ERRORS."""
     record = await view.get(version_data_key(secret, number))
     if record is None:
         raise MissingRecord("a version's data is missing although its metadata exists")
-    try:
-        plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
-        encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
-        await transit_decrypt(ctx.subrequest, secret.key, encrypted)  # the only copy must stay readable
-    except (PermissionDenied, *KEY_ERRORS):
-        return None
+    plaintext = await transit_decrypt(ctx.subrequest, secret.versions[number].key, record)
+    encrypted = await transit_encrypt(ctx.subrequest, secret.key, plaintext)
+    await transit_decrypt(ctx.subrequest, secret.key, encrypted)  # the only copy must stay readable
     return encrypted

@@ -10,7 +10,7 @@ from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
 from holdfast.engines.kv.effects import AWS_ACTIONS, DESCRIBE, authorize_metadata_changes
 from holdfast.engines.kv.fields import MOUNT_SETTINGS, merge_custom_metadata, settings
-from holdfast.engines.kv.key_change import reencrypt_staged
+from holdfast.engines.kv.key_change import reencrypt_staged, warn_of_other_keys
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.records import (
     CONFIG,
@@ -90,6 +90,8 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         changed = secret.with_settings(**changes)
         if changed.key != secret.key:  # only then was the caller authorized to change the key
             changed, warnings = await reencrypt_staged(ctx, view, changed)
+        elif "key" in changes:
+            warnings = warn_of_other_keys(changed)
         store(ctx, view, secret, changed)
     return _settings_response(ctx, warnings)
 
