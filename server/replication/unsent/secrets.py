@@ -131,7 +131,9 @@ class RetainedSecret:
     def _had(self, present: Secret, number: int, ours: Secret | None) -> bool:
         """Return whether this cluster had a version of the primary's secret, or has deleted it."""
         if ours is not None and ours.id == present.id and number in ours.versions:
-            return ours.versions[number].created == present.versions[number].created
+            version, other = ours.versions[number], present.versions[number]
+            is_reencrypted = version.key != other.key and not version.destroyed and self.body(ours, number) is None
+            return version.created == other.created and not is_reencrypted
         entry = self.retained.entries.get(self.mount + records.version_data_key(present, number))
         return entry is not None and entry.ciphertext is None
 

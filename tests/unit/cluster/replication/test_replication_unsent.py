@@ -523,3 +523,17 @@ async def test_reapplied_recoverable_deletion_retains_its_author() -> None:
 
     versions = (await sites.paris.ask("read", "secret/metadata/x"))["versions"]
     assert [version["deleted_by"]["actor"] for version in versions.values()] == ["token-ann"] * 2
+
+
+async def test_unsent_metadata_does_not_replace_that_of_a_reencrypted_version() -> None:
+    sites = await Failover.start()
+    london, paris = sites.london, sites.paris
+    await london.ask("update", "sys/mounts/transit", {"type": "transit"})
+    await london.ask("update", "transit/keys/a")
+    await put(london, "secret/app", "1")
+    london.time += 3600
+    await sites.promote()
+    await put(london, "secret/app", "2")
+    paris.time -= 1800  # as a third cluster's change, which is older than this fork
+    await paris.ask("update", "secret/metadata/app", {"key": "transit/a"})
+    assert list((await sites.listed()).values()) == ["write conflict"]
