@@ -34,7 +34,7 @@ from holdfast.engines.kv.rotation.databases import QUOTING, Databases, next_user
 from holdfast.engines.kv.rotation.random_password import RULES, generate_password
 from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
-from holdfast.engines.kv.rotation.transit_keys import check_current_key
+from holdfast.engines.kv.rotation.transit_keys import check_current_key, digest_of
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.engines.kv.transit_encryption import transit_decrypt, transit_encrypt
@@ -151,7 +151,7 @@ class _RotationStep:
             rotation = msgspec.structs.replace(rotation, rotated=written)
         due = rotation.next(self._now)
         if not due or due > self._now:
-            return msgspec.structs.replace(rotation, due=due)
+            return msgspec.structs.replace(rotation, due=due, tries=0, problem="")
         version_id = self._context.random_bytes(16).hex()
         after = msgspec.structs.replace(rotation, **start_fields(secret, version_id, self._now))
         self._store(secret.with_promise(version_id))
@@ -264,6 +264,11 @@ class _RotationStep:
     async def _subrequest(self, operation: Operation, path: str, data: Mapping[str, Any], /) -> Mapping[str, Any]:
         """Call the transit engine for whoever configured the rotation."""
         if self._rotation.requester is not None:
+            if self._rotation.rotator_digest != digest_of(await find_rotator(self._view, self._rotation.rotator)):
+                raise PermissionDenied(
+                    "the rotator has changed, so it may no longer use the transit key: review it, and configure the"
+                    " rotation again without starting another"
+                )
             with contextlib.suppress(PermissionDenied):
                 return await self._context.subrequest_as(self._rotation.requester, operation, path, data)
         raise PermissionDenied(

@@ -25,7 +25,7 @@ from holdfast.core.plugin.requester import Requester, requester_of
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.kv.records import load, load_for_update, not_found, store
 from holdfast.engines.kv.rotation.rotators import find_rotator
-from holdfast.engines.kv.rotation.transit_keys import check_key_access
+from holdfast.engines.kv.rotation.transit_keys import check_key_access, digest_of
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING
 from holdfast.engines.kv.versions import arn_suffix
@@ -75,6 +75,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     path: the secret's path.
     known_as: the secret's identifier that is sent to the rotator. An ARN is rebuilt for the sending cluster.
     requester: who last configured the rotation. Older releases drop it, and transit keys then cannot be used.
+    rotator_digest: the rotator's settings that the requester accepted (`transit_keys.digest_of`).
     rotator: the rotator's name or ARN, as requested.
     after_days, schedule, window_hours: the schedule, as requested. It applies only if `enabled` is set.
     since: when the schedule was set.
@@ -90,6 +91,7 @@ class Rotation(msgspec.Struct, frozen=True, kw_only=True):
     known_as: str
     rotator: str
     requester: Requester | None = None
+    rotator_digest: bytes = b""
     after_days: int = 0
     schedule: str = ""
     window_hours: int = 0
@@ -151,7 +153,9 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     before = await load_rotation(view, secret)
     _check_known_as(ctx, secret)
     after = _apply_config(ctx, before)
-    await check_key_access(ctx, view, secret, await find_rotator(view, after.rotator))
+    rotator = await find_rotator(view, after.rotator)
+    await check_key_access(ctx, view, secret, rotator)
+    after = msgspec.structs.replace(after, rotator_digest=digest_of(rotator))
     now = ctx.now.timestamp()
     if ctx.data["immediately"]:
         version_id = ctx.data["version_id"] or str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
@@ -160,7 +164,7 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
         after = msgspec.structs.replace(after, **start_fields(secret, version_id, now))
         store(ctx, view, secret, secret.with_promise(version_id))
     elif not after.version_id:
-        after = msgspec.structs.replace(after, due=after.next(now))
+        after = msgspec.structs.replace(after, due=after.next(now), tries=0, problem="")
         store(ctx, view, secret, secret.with_promise(secret.promised))
     save_rotation(view, secret.id, before, after)
     return _to_response(after, now)

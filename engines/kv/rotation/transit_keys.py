@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import hashlib
+
+import msgspec
+
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.engines.kv.records import decode_secret, read_content
 from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator
@@ -26,6 +30,15 @@ async def check_key_access(ctx: HandlerContext, view: StorageView, secret: Secre
             "permission denied: a built-in rotator uses transit keys on your behalf. You need to encrypt and decrypt"
             " with the secret's key, and to decrypt the administrator's secret if the rotator has one"
         ) from None
+
+
+def digest_of(rotator: Rotator) -> bytes:
+    """Identify the settings by which a rotator's author, who may be denied a key, could obtain or predict a value.
+
+    `hosts` is not among them, because the secret names its own host.
+    """
+    settings = rotator.type, rotator.connection_url, rotator.admin, rotator.exclude_characters
+    return hashlib.sha256(msgspec.json.encode(settings)).digest()
 
 
 def check_current_key(secret: Secret) -> None:

@@ -63,6 +63,22 @@ async def test_failing_kv_rotation_is_listed_until_it_is_cancelled() -> None:
     assert await errors(node) == {}
 
 
+@pytest.mark.parametrize(
+    ("path", "data"), [("data", {"text": "by hand"}), ("rotation", {"after_days": 30, "immediately": False})]
+)
+async def test_postponed_kv_rotation_is_no_longer_listed(path: str, data: dict[str, Any]) -> None:
+    node = await rotation_node()
+    await node.ask("update", "secret/data/app", {"text": "first"})
+    await node.ask("update", "secret/rotation/app", {"after_days": 1, "immediately": False})
+    await node.ask("update", "secret/data/app", {"text": "left", "stages": ["AWSPENDING"], "version_id": "a" * 32})
+    await node.jobs.run_periodic(DAY_S + 20)
+    assert "not finished" in (await errors(node))["secret/metadata/app"]
+    await node.ask("update", "secret/stages/app", {"stage": "AWSPENDING", "remove_from": "a" * 32})
+    await node.ask("update", f"secret/{path}/app", data)
+    await node.jobs.run_periodic(60)
+    assert await errors(node) == {}
+
+
 async def test_transit_key_is_listed_with_its_error_until_it_rotates(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await mounted_node(TransitEngine(), {"keys/a": {"auto_rotate_period": "1h"}})
     with monkeypatch.context() as patch:

@@ -173,3 +173,36 @@ async def test_rotation_does_not_decrypt_for_whoever_removed_the_key() -> None:
     assert await version_keys(node) == ["old"]
     with pytest.raises(FailedPrecondition, match="previous transit key"):
         await schedule(node, node.token)
+
+
+@pytest.mark.parametrize(
+    "change", [{"exclude_characters": "abc"}, {"type": "postgresql", "connection_url": "postgresql://127.0.0.1:1/a"}]
+)
+async def test_edited_rotator_does_not_inherit_the_requesters_key(change: dict[str, str]) -> None:
+    node = await new_node()
+    await node.ask("update", "secret/data/app", {"data": {"username": "app", "password": "first"}})
+    await schedule(node, node.token)
+    await node.ask("update", "secret/rotators/default", {"type": "password", **change}, token=await grant(node))
+    assert "rotator has changed" in await run_rotation(node)
+    assert len(await version_keys(node)) == 2
+    await schedule(node, node.token)
+    await run_rotation(node)
+    assert len(await version_keys(node)) == 3
+
+
+@pytest.mark.parametrize(
+    ("operation", "path", "data"),
+    [("patch", "metadata", {}), ("update", "import", {"versions": [{"version": 2, "text": "two"}]})],
+)
+async def test_route_that_sets_the_key_without_reencrypting_warns(operation: str, path: str, data: Any) -> None:
+    node = await new_node()
+    await node.ask("update", "secret/metadata/app", {"key": "transit/new"}, token=await grant(node))
+    (warning,) = (await node.respond(operation, f"secret/{path}/app", {"key": "transit/new", **data})).warnings
+    assert "version 1 was not re-encrypted" in warning
+
+
+async def test_warning_names_the_cause_if_a_version_is_too_large_for_a_key() -> None:
+    node = await new_node()
+    await node.ask("update", "secret/data/large", {"text": "x" * 800_000})
+    (warning,) = (await node.respond("update", "secret/metadata/large", {"key": "transit/new"})).warnings
+    assert "bytes" in warning
