@@ -16,6 +16,11 @@ EXEMPT: dict[Parameter, str] = {
     Parameter("sys/replication/dr/secondary/promote", "async"): "not stored; 0.4.0 always acts as if it were set",
     Parameter("sys/replication/performance/secondary/promote", "async"): "likewise",
     Parameter("sys/storage/raft/demote", "force"): "not stored; 0.4.0 lacks the check that it overrides",
+    Parameter("transit/keys/sample/config", "rotation_policy"): "only displayed",
+    Parameter("kv-v2/metadata/sample", "replica_key_ids"): "only displayed",
+    Parameter("kv-v2/import/sample", "replica_key_ids"): "only displayed",
+    Parameter("kv-v2/rotators/sample", "timeout"): "0.4.0 gives each step 8 s, and retries one that takes longer",
+    Parameter("auth/token/access-key", "all_regions"): "needs level 4, but this check writes only readable routes",
 }
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
