@@ -34,6 +34,12 @@ EXPECTED_VIOLATIONS = {
         "no_safety_copy": ("loss",),
     },
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
+    "credentials": {
+        "revocation_loses_its_connection": ("obligation",),
+        "revocation_not_awaited_by_unmount": ("revoked",),
+        "revocation_gives_up": ("obligation",),
+        "revocation_misses_moved_leases": ("revoked", "obligation"),
+    },
 }
 """For each scenario and mutant, the invariants whose violation counts as finding it."""
 

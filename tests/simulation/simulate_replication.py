@@ -1,4 +1,4 @@
-"""Runs the simulations of whole nodes: `make simulate-replication`, `simulate-mistakes` and `simulate-races`.
+"""Runs the simulations of whole nodes: `make simulate-replication`, `-mistakes`, `-races` and `-credentials`.
 
     simulate_replication.py 200          seeds 0 to 199
     simulate_replication.py 500:599      seeds 500 to 599; a single seed also prints its steps
@@ -25,7 +25,12 @@ from mutants.replication_simulation import EXPECTED_VIOLATIONS, SEEDS_MAX, insta
 if TYPE_CHECKING:
     from support.replication_sim.runner import Result
 
-SCENARIOS = {"faults": "replication_sim.run", "mistakes": "replication_sim.mistakes.run", "races": "races.run"}
+SCENARIOS = {
+    "faults": "replication_sim.run",
+    "mistakes": "replication_sim.mistakes.run",
+    "races": "races.run",
+    "credentials": "credentials_sim.run",
+}
 """The module of each scenario."""
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -123,9 +123,9 @@ def mongodb_server() -> Iterator[Mongodb]:
 
 
 @contextmanager
-def valkey_server(acl_file: Path | None = None) -> Iterator[Valkey]:
+def valkey_server(acl_file: Path | None = None, ports: Sequence[int] = ()) -> Iterator[Valkey]:
     """Run a server, and remove it afterwards."""
-    program, (port, tls_port) = require("valkey"), free_ports(2)
+    program, (port, tls_port) = require("valkey"), ports or free_ports(2)
     with tempfile.TemporaryDirectory(prefix="holdfast-valkey-") as name:
         server = Valkey(port, tls_port, Certificates(Path(name), None))
         options = f"""

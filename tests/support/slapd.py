@@ -3,7 +3,7 @@
 import socket
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -64,10 +64,7 @@ def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
     return certificate, key
 
 
-@contextmanager
-def slapd(folder: Path, settings: str = "") -> Iterator[Slapd]:
-    """Run a server until the block ends. settings: more global lines for slapd.conf."""
-    program = require("slapd")
+def _create_database(program: str, folder: Path, settings: str) -> None:
     certificate, key = self_signed(folder, "IP:127.0.0.1")
     (folder / "data").mkdir()
     schemas = "\n".join(f"include {SCHEMA}/{name}.schema" for name in ("core", "cosine", "inetorgperson"))
@@ -81,8 +78,8 @@ TLSCertificateKeyFile {key}
 database mdb
 suffix "{BASE}"
 directory {folder}/data
-access to attrs=userPassword by dn.exact="{MANAGER}" write by self write by anonymous auth by * none
-access to * by dn.exact="{MANAGER}" write by dn.exact="{SEARCHER}" read by self read by * none
+access to attrs=userPassword by dn.subtree="{MANAGER}" write by self write by anonymous auth by * none
+access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by self read by * none
 """)
     subprocess.run(
         [program, "-T", "add", "-f", folder / "slapd.conf"],
@@ -91,7 +88,15 @@ access to * by dn.exact="{MANAGER}" write by dn.exact="{SEARCHER}" read by self 
         check=True,
         capture_output=True,
     )
-    ports = free_ports(2)
+
+
+@contextmanager
+def slapd(folder: Path, settings: str = "", ports: Sequence[int] = ()) -> Iterator[Slapd]:
+    """Run a server until the block ends, with the data of an earlier run. settings: global lines for slapd.conf."""
+    program = require("slapd")
+    if not (folder / "slapd.conf").exists():
+        _create_database(program, folder, settings)
+    ports = ports or free_ports(2)
     plain, secure = (f"{kind}://127.0.0.1:{port}" for kind, port in zip(("ldap", "ldaps"), ports, strict=True))
     server = subprocess.Popen(
         [program, "-d", "0", "-f", folder / "slapd.conf", "-h", f"{plain} {secure}"], stderr=subprocess.DEVNULL
@@ -105,7 +110,7 @@ access to * by dn.exact="{MANAGER}" write by dn.exact="{SEARCHER}" read by self 
                 assert server.poll() is None, "slapd ended"
                 assert time.monotonic() < end, "slapd does not answer"
                 time.sleep(0.05)
-        yield Slapd(plain, secure, certificate.read_text())
+        yield Slapd(plain, secure, (folder / "server.crt").read_text())
     finally:
         server.kill()
         server.wait()

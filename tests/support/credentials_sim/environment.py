@@ -1,0 +1,68 @@
+"""Lets nodes on virtual time call real servers. The clock stops during a call, so a seed can be replayed."""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from types import SimpleNamespace
+from typing import Any
+from unittest import mock
+
+from support.replication_sim import cluster
+
+from holdfast.common.clock import elapsed_s
+from holdfast.core.leases import times
+from holdfast.core.outbound import caller, resources, slow_steps
+from holdfast.core.plugin import side_effects
+from holdfast.core.plugin.helpers import destination_turns
+from holdfast.core.plugin.helpers.credentials import rotation
+from holdfast.engines.database.postgresql import PostgresDriver
+
+LATENCY_S = 0.01
+"""The virtual time before and after each call, in which a node can crash or serve another request."""
+
+BACKOFF_S_MAX = 20
+"""The longest pause between retries. The product's 600 s would cost too much CPU time."""
+
+Call = Callable[..., Awaitable[Any]]
+
+
+def _with_latency(call: Call) -> Call:
+    async def delayed(*args: Any) -> Any:
+        await asyncio.sleep(LATENCY_S)
+        result = await call(*args)
+        await asyncio.sleep(LATENCY_S)
+        return result
+
+    return delayed
+
+
+def _in_real_loop(call: Call) -> Call:
+    async def blocking(*args: Any) -> Any:
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(contextvars.copy_context().run, asyncio.run, call(*args)).result()
+
+    return blocking
+
+
+@contextmanager
+def real_drivers() -> Iterator[None]:
+    """Adapt the simulated environment, which already runs the blocking drivers in its event loop."""
+    clock = SimpleNamespace(monotonic=elapsed_s)
+    replacements: tuple[tuple[object, str, object], ...] = (
+        *((module, "time", clock) for module in (caller, resources, slow_steps, destination_turns)),
+        (side_effects, "run_in_thread", _with_latency(side_effects.run_in_thread)),
+        (PostgresDriver, "run", _with_latency(_in_real_loop(PostgresDriver.run))),
+        (PostgresDriver, "drop", _with_latency(_in_real_loop(PostgresDriver.drop))),
+        (times, "_BACK_OFF_S", 1),
+        (times, "_BACK_OFF_S_MAX", BACKOFF_S_MAX),
+        (rotation, "PAUSE_S_MAX", BACKOFF_S_MAX),
+        (cluster, "_SLOW_JOBS", ()),  # a leader takes a long pause for a stall, and then expires no leases
+    )
+    with ExitStack() as stack:
+        for owner, name, value in replacements:
+            stack.enter_context(mock.patch.object(owner, name, value))
+        yield

@@ -1,0 +1,103 @@
+"""Runs one seed: takes random steps, lets everything settle, and disables all mounts."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
+
+from support.credentials_sim import checks, faults, steps
+from support.credentials_sim.environment import real_drivers
+from support.credentials_sim.servers import running_servers
+from support.credentials_sim.world import World
+from support.replication_sim.runner import Result, simulate
+from support.replication_sim.world import NotApplicable
+
+STEP_COUNT = 50
+
+Step = Callable[[World], Awaitable[None]]
+
+
+async def settle(world: World) -> None:
+    await faults.start_servers(world)
+    await checks.wait_for_none(world, checks.find_disagreements)
+    await checks.wait_for_none(world, _find_unusable_mounts)
+
+
+async def _find_unusable_mounts(world: World) -> AsyncIterator[str]:
+    for mount in world.enabled_mounts:
+        if mount.admin and mount.has_role and not await world.issue(mount, world.primary):
+            yield f"progress: {mount.route('')} issues no credentials"
+
+
+STEPS: dict[Step, int] = {
+    steps.issue: 14,
+    steps.renew: 3,
+    steps.revoke_lease: 3,
+    steps.revoke_prefix: 4,
+    steps.revoke_token: 1,
+    steps.force_revocation: 1,
+    steps.rotate_root: 3,
+    steps.rotate_static_role: 3,
+    steps.enable_mount: 2,
+    steps.configure: 4,
+    steps.delete_connection: 2,
+    steps.delete_role: 1,
+    steps.move_mount: 4,
+    steps.disable_mount: 2,
+    steps.delete_namespace: 1,
+    faults.kill_server: 2,
+    faults.start_servers: 2,
+    faults.kill_leader: 1,
+    faults.restart_cluster: 1,
+    faults.wait: 2,
+    faults.fail_over: 1,
+    settle: 1,
+}
+"""The steps and their weights."""
+
+
+def run_seed(seed: int) -> Result:
+    return run_scenario(_take_random_steps, seed)
+
+
+def run_scenario(scenario: Step, seed: int) -> Result:
+    """Run a scenario that begins with a mount for each server, and then check the outcome."""
+
+    async def run(world: World) -> None:
+        await world.start()
+        for server in world.servers:
+            await steps.enable_mount(world, server)
+        await world.refresh_mounts()
+        await scenario(world)
+        await _finish(world)
+
+    with running_servers() as servers, real_drivers():
+        return simulate(seed, partial(World, servers), run, "simulate-credentials")
+
+
+async def _take_random_steps(world: World) -> None:
+    for step in world.rng.choices(list(STEPS), list(STEPS.values()), k=STEP_COUNT):
+        world.trace.add(step.__name__)
+        try:
+            await step(world)
+        except NotApplicable:
+            continue
+        world.counts[f"step: {step.__name__}"] += 1
+        checks.check_revoked(world)
+        await world.refresh_mounts()
+        world.raise_violations()
+
+
+async def _finish(world: World) -> None:
+    world.trace.add("final checks")
+    await settle(world)
+    await checks.wait_for_none(world, _disable_mounts)
+    await checks.wait_for_none(world, checks.find_leftovers)
+    await settle(world)
+
+
+async def _disable_mounts(world: World) -> AsyncIterator[str]:
+    for mount in world.enabled_mounts:
+        await steps.disable_mount(world, mount)
+        if mount.path:
+            yield f"obligation: {mount.route('')} cannot be disabled"
