@@ -1,4 +1,4 @@
-"""Selects leases by prefix. A lease is under both its ID and the path that it would have at its mount's current place.
+"""Selects leases by prefix. A lease is under both its ID and the path that it would have at its mount's last place.
 
 A move changes no lease, so those from before a move are found through the index by mount.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Mapping
 
-from holdfast.core.leases import store
+from holdfast.core.leases import store, tombstones
 from holdfast.core.leases.revocation_jobs import Walk
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import find_mount_table
@@ -30,9 +30,12 @@ async def mounts_under(txn: Transaction, prefix: str) -> dict[str, str]:
     if table is None or not place.path.strip("/"):  # a mount cannot leave its namespace
         return {}
     folder = f"{place.path.removesuffix('/')}/"
+    paths = dict(table.path_by_uuid)
+    for tombstone in await tombstones.load_all(txn, table.dropping):
+        paths |= dict.fromkeys(tombstone.mounts, tombstone.path.removeprefix(place.scope.path))
     return {
-        mount.uuid: folder[len(path) :].removesuffix("/")
-        async for path, mount in paced(table.mounts.items())
+        uuid: folder[len(path) :].removesuffix("/")
+        async for uuid, path in paced(paths.items())
         if path.startswith(folder) or folder.startswith(path)
     }
 

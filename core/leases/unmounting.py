@@ -8,21 +8,24 @@ Performance secondaries revoke their own leases when they see the removal, and a
 from __future__ import annotations
 
 import asyncio
-import hashlib
 import sys
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 from holdfast.core.imports.state import is_activated
-from holdfast.core.leases import expiration, revocation_jobs, store
+from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
 from holdfast.core.leases.engine_calls import LeaseHooks
+from holdfast.core.leases.entries import LeaseState
+from holdfast.core.leases.prefixes import ids_of_mount
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import revoke_now
-from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount
+from holdfast.core.leases.tombstones import Tombstone
+from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine, HandlerContext, Response
 from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.names import paced
@@ -34,97 +37,123 @@ TIMEOUT_S = 20.0
 
 _HELD = "the leases are not revoked, because this cluster changes no external system: their credentials still work"
 _UNFINISHED = "the remaining leases are being deleted in the background"
+_OTHER_CLUSTERS = "other clusters revoke their leases in the background: to wait, repeat the request on the primary"
 
 _POLL_S = 0.25
-_UNCONFIRMED_MAX = 100
 
 SecondariesNeed = Callable[[Collection[str], int], bool]
 """See `RemovedMounts.still_needed`."""
 
-Remove = Callable[[Transaction], Awaitable[None]]
+Remove = Callable[[Transaction], Awaitable[str | None]]
+"""Writes a removal. Returns the removed storage prefix, or None if another request has removed it."""
 
 
 class Unmounter:
     """Removes mounts together with their leases. engines, check_side_effects: as for `LeasesEngine`."""
 
     def __init__(
-        self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None], secondaries_need: SecondariesNeed
+        self,
+        engines: Mapping[str, Engine],
+        check_side_effects: Callable[[], None],
+        secondaries_need: SecondariesNeed,
+        role: Callable[[], ClusterRole],
     ) -> None:
         self._secondaries_need = secondaries_need
         self._engines = hooks_by_type(engines)
         self._check_side_effects = check_side_effects
-        self._unconfirmed: dict[bytes, Collection[str]] = {}
-        """The mount UUIDs of the latest removals that have not succeeded yet, by a hash of their path."""
+        self._role = role
 
-    def repeat(self, ctx: HandlerContext, txn: Transaction, path: str) -> Response:
+    async def repeat(self, ctx: HandlerContext, txn: Transaction, path: str, dropping: Sequence[str]) -> Response:
         """Return the response for a path where nothing is left to remove. A retry waits like the first attempt."""
-        uuids = self._unconfirmed.get(_key(ctx, txn, path))
-        return Response(follow_up=partial(self._confirm, ctx, uuids, _deadline()) if uuids else None)
+        pending = [tombstone for tombstone in await tombstones.load_all(txn, dropping) if tombstone.path == path]
+        if not pending:
+            return Response()
+        return Response(follow_up=partial(self._confirm, ctx, _build_tombstone(path, (), pending), _deadline()))
 
     async def remove(
-        self, ctx: HandlerContext, txn: Transaction, path: str, mounts: Sequence[Mount], remove: Remove
+        self, ctx: HandlerContext, txn: Transaction, path: str, contents: MountTable, remove: Remove
     ) -> Response:
         """Return the response to a request that removes a mount or a namespace.
 
-        path: its path in the request's namespace. remove: writes the removal, in this transaction or a later one.
+        path: as in `Tombstone`. contents: its mounts. remove: called in this transaction or a later one.
         """
         hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
+        mounts = contents.mounts.values()
         leased = [mount async for mount in paced(mounts) if await _has_leases(txn, mount)]
         external = [mount for mount in leased if not hooks.revokes_in_view(mount.type)]
-        remote = [
-            mount.uuid
-            for mount in mounts
-            if mount.kind is Kind.SECRET and not (mount.local or hooks.revokes_in_view(mount.type))
-        ]
+        awaited = [mount for mount in mounts if mount.kind is Kind.SECRET and not hooks.revokes_in_view(mount.type)]
+        disabled = await tombstones.load_all(txn, contents.dropping)
+        tombstone = _build_tombstone(path, awaited, disabled)
         removal = _Removal(ctx, hooks, _deadline())
-        if not external and not (remote and self._secondaries_need(remote, sys.maxsize)):
-            await remove(txn)
-            return Response(follow_up=partial(removal.revoke_rest, leased) if leased else None)
+
+        async def write_removal(txn: Transaction) -> None:
+            if (prefix := await remove(txn)) and tombstone.mounts:
+                tombstones.save(txn, prefix, tombstone)
+
+        if not (external or disabled or self._awaits_secondaries(tombstone, sys.maxsize)):
+            await write_removal(txn)
+            follow_up = partial(removal.revoke_rest, leased) if leased else None
+            return Response(follow_up=follow_up, warnings=self._warn_on_secondary(ctx, tombstone))
         if not await is_activated(txn):
             await remove(txn)
             return Response(warnings=(_HELD,))
         if external:
             self._check_side_effects()
-        key = _key(ctx, txn, path)
-        uuids = {*remote, *(mount.uuid for mount in external)}
 
         async def finish(commit: Commit) -> Sequence[str]:
             await removal.revoke_first(external, commit)
-            self._unconfirmed[key] = uuids
-            if len(self._unconfirmed) > _UNCONFIRMED_MAX:
-                del self._unconfirmed[next(iter(self._unconfirmed))]
-            await commit(remove)
+            await commit(write_removal)
             warnings = await removal.revoke_rest(leased, commit)
-            if warnings or remote:
-                await self._confirm(ctx, uuids, removal.deadline, commit, revoked_here=not warnings)
-            self._unconfirmed.pop(key, None)
-            return warnings
+            return *warnings, *await self._confirm(ctx, tombstone, removal.deadline, commit)
 
         return Response(follow_up=finish)
 
     async def _confirm(
-        self,
-        ctx: HandlerContext,
-        uuids: Collection[str],
-        deadline: float,
-        commit: Commit,
-        *,
-        revoked_here: bool = False,
+        self, ctx: HandlerContext, tombstone: Tombstone, deadline: float, commit: Commit
     ) -> Sequence[str]:
-        """Wait until removed mounts have no leases here or at a secondary. Raises FollowUpFailed."""
+        """Wait until removed mounts have no credentials here or at a secondary. Raises FollowUpFailed."""
 
         async def any_left(txn: Transaction) -> bool:
-            return not revoked_here and any([await expiration.any_left(txn, f"mount/{uuid}") for uuid in uuids])
+            return await txn.unchecked(_has_unrevoked_leases(txn, tombstone.mounts))
 
         removed_at = await commit(partial(_tables_revision, ctx))
-        while (is_here := await commit(any_left)) or self._secondaries_need(uuids, removed_at):
+        while (is_here := await commit(any_left)) or self._awaits_secondaries(tombstone, removed_at):
             if asyncio.get_running_loop().time() >= deadline:
                 raise FollowUpFailed(
                     f"the removal took effect, but {'this cluster' if is_here else 'a performance secondary'} has not"
                     " confirmed that its leases are revoked. It keeps trying: see its sys/leases/count"
                 )
             await asyncio.sleep(_POLL_S)
-        return ()
+        return self._warn_on_secondary(ctx, tombstone)
+
+    def _awaits_secondaries(self, tombstone: Tombstone, removed_at: int) -> bool:
+        return tombstone.is_replicated and self._secondaries_need(tombstone.mounts, removed_at)
+
+    def _warn_on_secondary(self, ctx: HandlerContext, tombstone: Tombstone) -> tuple[str, ...]:
+        if ctx.vault_api:  # a warning would turn the expected 204 into 200
+            return ()
+        return (_OTHER_CLUSTERS,) if tombstone.is_replicated and self._role().primary is not None else ()
+
+
+def _build_tombstone(path: str, mounts: Sequence[Mount], earlier: Sequence[Tombstone]) -> Tombstone:
+    return Tombstone(
+        path=path,
+        mounts=(*(mount.uuid for mount in mounts), *(uuid for other in earlier for uuid in other.mounts)),
+        is_replicated=any(not mount.local for mount in mounts) or any(other.is_replicated for other in earlier),
+    )
+
+
+async def _has_unrevoked_leases(txn: Transaction, uuids: Sequence[str]) -> bool:
+    """Forced leases do not count, nor do those that only await a second revocation (`finish_revocation`)."""
+    view = txn.view(LEASES_PREFIX)
+    async for uuid in paced(uuids):
+        async for lease_id in ids_of_mount(view, uuid):
+            entry = await store.load(view, lease_id)
+            if entry is None or entry.force:
+                continue
+            if entry.state is LeaseState.HELD or entry.due != entry.unconfirmed_until:
+                return True
+    return False
 
 
 def _deadline() -> float:
@@ -136,10 +165,6 @@ async def _tables_revision(ctx: HandlerContext, txn: Transaction) -> int:
     for path in tables:
         await txn.get(path)
     return max(txn.revisions[txn.physical(path)] for path in tables)
-
-
-def _key(ctx: HandlerContext, txn: Transaction, path: str) -> bytes:
-    return hashlib.sha256(txn.physical(ctx.scope.shared()) + path.encode()).digest()
 
 
 async def _has_leases(txn: Transaction, mount: Mount) -> bool:

@@ -514,14 +514,16 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
         return Response()
     assert isinstance(view, View)
     if mount is None:  # as in Vault, disabling a missing mount succeeds
-        return unmounter.repeat(ctx, transaction_of(view), path)
+        return await unmounter.repeat(ctx, transaction_of(view), ctx.scope.path + path, table.dropping)
 
-    async def remove(txn: Transaction) -> None:
+    async def remove(txn: Transaction) -> str | None:
         current = await find_mount_table(txn, ctx.scope)
-        if current is not None and mount.uuid in current.by_uuid:
-            _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
+        if current is None or mount.uuid not in current.by_uuid:
+            return None
+        _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
+        return mount.records(ctx.scope)
 
-    return await unmounter.remove(ctx, transaction_of(view), path, [mount], remove)
+    return await unmounter.remove(ctx, transaction_of(view), ctx.scope.path + path, MountTable({path: mount}), remove)
 
 
 def _drop(view: StorageView, table: MountTable, scope: Scope, mount: Mount) -> None:

@@ -19,7 +19,7 @@ import msgspec
 from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.mounts.table import check_table_size, find_mount_table
+from holdfast.core.mounts.table import MountTable, check_table_size, find_mount_table
 from holdfast.core.namespaces import api_lock
 from holdfast.core.namespaces.defaults import initialize_namespace
 from holdfast.core.namespaces.records import NamespaceMetadata, metadata_path
@@ -293,30 +293,31 @@ async def _patch(ctx: HandlerContext, tree: StorageView) -> Response:
 async def _delete(unmounter: Unmounter, ctx: HandlerContext, tree: StorageView) -> Response:
     txn = _transaction(tree)
     table = await stored_namespaces(txn)
-    scope = table.scope(f"{ctx.scope.path}{ctx.fields['path']}/")
+    path = f"{ctx.scope.path}{ctx.fields['path']}/"
+    scope = table.scope(path)
     if scope is None:  # as in Vault, deleting a missing namespace succeeds
         _reject_seal_action(ctx)
-        return unmounter.repeat(ctx, txn, ctx.fields["path"])
+        return await unmounter.repeat(ctx, txn, path, table.dropping)
     table.check_open(scope)
     if _has_children(table, scope):
         raise FailedPrecondition("the namespace has child namespaces: delete them first")
     mount_table = None
     with suppress(BadRecord):  # an unreadable table must not prevent the deletion
         mount_table = await find_mount_table(txn, scope)
-    mounts = [] if mount_table is None else list(mount_table.mounts.values())
-    return await unmounter.remove(ctx, txn, ctx.fields["path"], mounts, partial(_drop, scope))
+    return await unmounter.remove(ctx, txn, path, mount_table or MountTable({}), partial(_drop, scope))
 
 
-async def _drop(scope: Scope, txn: Transaction) -> None:
+async def _drop(scope: Scope, txn: Transaction) -> str | None:
     """Remove a namespace from the table, which may have changed while its leases were revoked."""
     table = await stored_namespaces(txn)
     if table.scope(scope.path) != scope:
-        return
+        return None
     if _has_children(table, scope) or table.locked(scope.path):
         raise FollowUpFailed("the namespace was locked or got a child during its deletion: only its leases are revoked")
     remaining = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
     txn.put(TABLE_PATH, Namespaces(remaining, (*table.dropping, *scope.everything)).encode())
     txn.delete(metadata_path(scope.path, _parent(table, scope.path)))
+    return scope.everything[0]
 
 
 def _has_children(table: Namespaces, scope: Scope) -> bool:

@@ -133,7 +133,8 @@ async def test_unmount_at_a_secondary_waits_for_its_credentials() -> None:
         await secondary.ask("update", "sys/mounts/db", {"type": "users"})
         await secondary.ask("update", "db/config")
         await secondary.ask("read", "db/creds")
-        await secondary.ask("delete", "sys/mounts/db")
+        [warning] = (await secondary.respond("delete", "sys/mounts/db")).warnings
+        assert "repeat the request on the primary" in warning
         assert engine.users == 0
         assert "db/" not in await primary.ask("read", "sys/mounts")
 
@@ -159,4 +160,44 @@ async def test_unmount_at_the_primary_waits_for_the_secondarys_credentials() -> 
         await revoke_due_leases(secondary, engine)
         await run_due_work(keeper)
         await unmount
+        assert engine.users == 0
+
+
+@pytest.mark.parametrize(
+    ("first", "second"),
+    [
+        ("team/sys/mounts/db", "team/sys/mounts/db"),
+        ("team/sys/mounts/db", "sys/namespaces/team"),
+        ("sys/namespaces/team", "sys/namespaces/team"),
+    ],
+)
+@virtual
+async def test_removal_waits_for_an_earlier_one_that_another_node_served(first: str, second: str) -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await primary.ask("update", "sys/namespaces/team")
+        await primary.ask("update", "team/sys/mounts/db", {"type": "users"})
+        await primary.ask("update", "team/db/config")
+        await primary.ask("read", "team/db/creds")
+        await secondary.catch_up(primary)
+        await secondary.ask("delete", first)
+        with pytest.raises(FailedPrecondition, match="has not confirmed"):
+            await primary.ask("delete", second, timeout_s=30)
+        await run_due_work(housekeeper(primary))
+        await revoke_due_leases(primary, engine)
+        await primary.ask("delete", second)
+        assert engine.users == 0
+
+
+@virtual
+async def test_prefix_covers_the_leases_of_a_mount_that_was_moved_and_disabled() -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await secondary.ask("update", "sys/mounts/old", {"type": "users"})
+        await secondary.ask("update", "old/config")
+        await secondary.ask("read", "old/creds")
+        await primary.ask("update", "sys/remount", {"from": "old", "to": "new"})
+        await primary.ask("delete", "sys/mounts/new")
+        await secondary.catch_up(primary)
+        await secondary.ask("update", "sys/leases/revoke-prefix/new", {"sync": True})
         assert engine.users == 0
