@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-rebuilds simulate-replication simulate-mistakes simulate-races races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -130,10 +130,14 @@ simulate-mistakes: dev ## run SEEDS=1000 simulations of an operator who sends an
 simulate-races: dev ## run SEEDS=1000 simulations in which a write commits between two reads of a handler (SEEDS=17:17 replays seed 17)
 	@$(SIMULATE_REPLICATION) --scenario races $(SEEDS)
 
+simulate-credentials: SEEDS = 200
+simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rotations against real PostgreSQL, Valkey and LDAP servers
+	@$(SIMULATE_REPLICATION) --scenario credentials $(SEEDS)
+
 races: dev ## send racing requests to three nodes with workers for RACE_S=600 seconds
 	@HOLDFAST_RACE_S=$(RACE_S) $(PYTEST) -s -m slow tests/integration/server/test_racing_requests.py
 
-mutants-replication: dev ## inject known replication faults, and check that the simulation finds each from random seeds
+mutants-replication: dev ## inject known replication and revocation faults, and check that the simulation finds each from random seeds
 	@$(SIMULATE_REPLICATION) --mutants
 
 leases: dev ## issue LEASES=1000 leases, kill nodes, check that no lease is lost or outlives its TTL, and report timings

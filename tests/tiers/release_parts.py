@@ -32,6 +32,7 @@ PARTS = {
     "simulate-replication": "make simulate-replication",
     "simulate-mistakes": "make simulate-mistakes",
     "simulate-races": "make simulate-races",
+    "simulate-credentials": "make simulate-credentials",
     "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",

@@ -33,6 +33,8 @@ class Mount:
     """Empty, or a path with a trailing slash."""
     path: str
     """Empty once the mount is disabled."""
+    last_path: str = ""
+    """The path, or the one at which the mount was disabled. Empty once its namespace is deleted."""
     admin: str = ""
     """The connection's user. Empty while the mount may have no connection."""
     has_role: bool = False
@@ -74,8 +76,8 @@ class Credential:
         self.status = max(self.status, status)
 
     def is_under(self, prefix: str) -> bool:
-        """Return whether a prefix covers the lease's ID, or its route at the mount's current path."""
-        return any(path.startswith(f"{prefix}/") for path in (self.lease_id, f"{self.mount.path}/{self.route}/"))
+        """Return whether a prefix covers the lease's ID, or its route at the mount's last path."""
+        return any(path.startswith(f"{prefix}/") for path in (self.lease_id, f"{self.mount.last_path}/{self.route}/"))
 
     def logs_in(self) -> bool:
         return self.mount.server.logs_in(self.username, self.password)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from collections.abc import Iterable
 
 from support.credentials_sim import checks
@@ -42,8 +41,8 @@ async def enable_mount(world: World, server: Server | None = None) -> None:
     namespace = world.choose(NAMESPACES)
     mount = Mount(world.unique("m"), server, namespace, _free_path(world, namespace))
     world.trace.add(f"  {mount.route('')} is {mount.name}, for {server.name}")
-    if namespace:
-        await _create_namespace(world, namespace)
+    if namespace and not await _has_namespace(world):
+        await world.primary.retry("update", "sys/namespaces/team")
     settings = {"type": server.engine, "description": mount.name}
     await world.primary.retry("update", f"{namespace}sys/mounts/{mount.path}", settings)
     world.mounts.append(mount)
@@ -59,12 +58,12 @@ async def enable_mount(world: World, server: Server | None = None) -> None:
         await world.primary.retry("update", mount.route("library/app"), library)
 
 
-async def _create_namespace(world: World, namespace: str) -> None:
-    path = f"sys/namespaces/{namespace.removesuffix('/')}"
-    with contextlib.suppress(NotFound):
-        await world.primary.retry("read", path)
-        return
-    await world.primary.retry("update", path)
+async def _has_namespace(world: World) -> bool:
+    try:
+        await world.primary.retry("read", "sys/namespaces/team")
+    except NotFound:
+        return False
+    return True
 
 
 async def configure(world: World, mount: Mount | None = None) -> None:
@@ -109,7 +108,11 @@ async def disable_mount(world: World, mount: Mount | None = None) -> None:
 
 
 async def delete_namespace(world: World) -> None:
-    await _remove(world, "sys/namespaces/team", [mount for mount in world.enabled_mounts if mount.namespace])
+    mounts = [mount for mount in world.mounts if mount.namespace and mount.last_path]
+    await _remove(world, "sys/namespaces/team", mounts)
+    if not await _has_namespace(world):
+        for mount in mounts:
+            mount.last_path = ""
 
 
 async def _remove(world: World, path: str, mounts: list[Mount]) -> None:
@@ -123,7 +126,7 @@ async def _remove(world: World, path: str, mounts: list[Mount]) -> None:
         _advance((credential for credential in covered if site in (world.primary, credential.site)), Status.REVOKED)
         checks.check_revoked(world)
     await world.refresh_mounts()
-    _advance(covered, Status.UNCERTAIN if mounts[0].path else Status.QUEUED)
+    _advance(covered, Status.UNCERTAIN if any(mount.path for mount in mounts) else Status.QUEUED)
 
 
 # Rotation
@@ -203,8 +206,8 @@ async def force_revocation(world: World) -> None:
 
 def _choose_prefix(world: World, credential: Credential) -> str:
     path = credential.lease_id.rpartition("/")[0]
-    if credential.mount.path and world.chance(0.7):
-        path = f"{credential.mount.path}/{credential.route}"
+    if credential.mount.last_path and world.chance(0.7):
+        path = f"{credential.mount.last_path}/{credential.route}"
     segments = path.split("/")
     return "/".join(segments[: world.rng.randint(1, len(segments))])
 

@@ -113,6 +113,7 @@ class World(BaseWorld):
             if paths == await _mount_paths(self.secondary):
                 for mount in self.mounts:
                     mount.path = paths.get(mount.name, "")
+                    mount.last_path = mount.path or mount.last_path
                 return
             await asyncio.sleep(1)
         raise Violation("progress: the secondary does not receive the mount table")
