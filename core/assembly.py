@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -95,6 +96,11 @@ class Guards:
     waited_s: Callable[[], float] = field(default=lambda: 0.0)
     """Returns how long a request may have waited unread (`SuspensionDetector`)."""
 
+    def has_other_clusters(self) -> bool:
+        """Return whether this cluster is a performance secondary, or has one."""
+        has_secondaries = self.secondaries_need((), sys.maxsize)  # no secondary has reported that revision
+        return has_secondaries or self.role().primary is not None
+
 
 @dataclass(frozen=True, kw_only=True)
 class Settings:
@@ -131,7 +137,7 @@ def build_router(
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
             *namespace_mounts(unmounter),
-            *lease_mounts(engines, guards.check_side_effects),
+            *lease_mounts(engines, guards.check_side_effects, guards.has_other_clusters),
             *AuditSearchEngine(search).mounts(),
             *AccessAnalysisEngine(analysis).mounts(),
             *validation_mounts(policies),

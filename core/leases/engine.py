@@ -60,6 +60,8 @@ _COUNTED_PAGE = 50
 miss its heartbeats.
 """
 
+_THIS_CLUSTER_ONLY = "this covers only the leases and tokens of this cluster: repeat it on the other active clusters"
+
 _CAPTURES = {"lease": "ID of the lease.", "prefix": "Path prefix of the lease IDs."}
 
 _ID: Mapping[str, Field] = {"lease_id": Text(help="ID of the lease.", bytes_max=4096)}
@@ -78,9 +80,13 @@ _TYPE: Mapping[str, Field] = {
 }
 
 
-def lease_mounts(engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> Sequence[SystemMount]:
+def lease_mounts(
+    engines: Mapping[str, Engine],
+    check_side_effects: Callable[[], None],
+    has_other_clusters: Callable[[], bool] = lambda: False,
+) -> Sequence[SystemMount]:
     """Return the system mounts for leases. engines: the secrets engines, by type."""
-    leases = LeasesEngine(engines, check_side_effects)
+    leases = LeasesEngine(engines, check_side_effects, has_other_clusters)
     return [
         SystemMount("sys/leases/", leases, lambda _: LEASES_PREFIX),
         _legacy_mount("renew", leases.renewing),
@@ -108,13 +114,23 @@ def _legacy_prefix_mount(name: str, operation: OperationSpec) -> SystemMount:
 
 
 class LeasesEngine:
-    """Serves `sys/leases`. engines: the secrets engines, by type."""
+    """Serves `sys/leases`.
+
+    engines: the secrets engines, by type.
+    has_other_clusters: returns whether this cluster is a performance secondary, or has one.
+    """
 
     type = "leases"
     help = "Look up, renew and revoke the leases of dynamic secrets."
     sole_routes = ("", "count", "lookup", "lookup/{prefix...}", "tidy")
 
-    def __init__(self, engines: Mapping[str, Engine], check_side_effects: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        engines: Mapping[str, Engine],
+        check_side_effects: Callable[[], None],
+        has_other_clusters: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self._has_other_clusters = has_other_clusters
         self._check_side_effects = check_side_effects
         self._engines = hooks_by_type(engines)
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
@@ -209,6 +225,12 @@ class LeasesEngine:
         return _queued(ctx, "the lease is being revoked in the background") if ctx.vault_api else Response()
 
     async def _revoke_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
+        response = await self._revoke_under_prefix(ctx, tree)
+        if ctx.vault_api or not self._has_other_clusters():  # a warning would turn the expected 204 into 200
+            return response
+        return msgspec.structs.replace(response, warnings=(*response.warnings, _THIS_CLUSTER_ONLY))
+
+    async def _revoke_under_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
         prefix = _prefix(ctx)
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):

@@ -201,3 +201,15 @@ async def test_prefix_covers_the_leases_of_a_mount_that_was_moved_and_disabled()
         await secondary.catch_up(primary)
         await secondary.ask("update", "sys/leases/revoke-prefix/new", {"sync": True})
         assert engine.users == 0
+
+
+@virtual
+async def test_revocation_by_prefix_warns_that_other_clusters_have_their_own_leases() -> None:
+    async with primary_and_secondary(UsersEngine()) as (primary, secondary):
+        primary.removed_mounts = RemovedMounts(primary.replication)
+        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
+        await secondary.ask("update", "db/config")
+        for cluster in (primary, secondary):
+            await cluster.ask("read", "db/creds")
+            [warning] = (await cluster.respond("update", "sys/leases/revoke-prefix/db", {"sync": True})).warnings
+            assert "other active clusters" in warning
