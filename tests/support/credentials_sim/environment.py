@@ -20,6 +20,7 @@ from holdfast.core.plugin import side_effects
 from holdfast.core.plugin.helpers import destination_turns
 from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.engines.database.postgresql import PostgresDriver
+from holdfast.proto.errors import Unavailable
 
 LATENCY_S = 0.01
 """The virtual time before and after each call, in which a node can crash or serve another request."""
@@ -30,14 +31,24 @@ BACKOFF_S_MAX = 20
 Call = Callable[..., Awaitable[Any]]
 
 
-def _with_latency(call: Call) -> Call:
-    async def delayed(*args: Any) -> Any:
-        await asyncio.sleep(LATENCY_S)
-        result = await call(*args)
-        await asyncio.sleep(LATENCY_S)
-        return result
+class Link:
+    """The network between the nodes and the servers."""
 
-    return delayed
+    def __init__(self) -> None:
+        self.loses_response = False
+        """Whether the next call fails after it has taken effect."""
+
+    def wrap(self, call: Call) -> Call:
+        async def delayed(*args: Any) -> Any:
+            await asyncio.sleep(LATENCY_S)
+            result = await call(*args)
+            await asyncio.sleep(LATENCY_S)
+            if self.loses_response:
+                self.loses_response = False
+                raise Unavailable("the server's response was lost")
+            return result
+
+        return delayed
 
 
 def _in_real_loop(call: Call) -> Call:
@@ -49,14 +60,15 @@ def _in_real_loop(call: Call) -> Call:
 
 
 @contextmanager
-def real_drivers() -> Iterator[None]:
+def real_drivers() -> Iterator[Link]:
     """Adapt the simulated environment, which already runs the blocking drivers in its event loop."""
+    link = Link()
     clock = SimpleNamespace(monotonic=elapsed_s)
     replacements: tuple[tuple[object, str, object], ...] = (
         *((module, "time", clock) for module in (caller, resources, slow_steps, destination_turns)),
-        (side_effects, "run_in_thread", _with_latency(side_effects.run_in_thread)),
-        (PostgresDriver, "run", _with_latency(_in_real_loop(PostgresDriver.run))),
-        (PostgresDriver, "drop", _with_latency(_in_real_loop(PostgresDriver.drop))),
+        (side_effects, "run_in_thread", link.wrap(side_effects.run_in_thread)),
+        (PostgresDriver, "run", link.wrap(_in_real_loop(PostgresDriver.run))),
+        (PostgresDriver, "drop", link.wrap(_in_real_loop(PostgresDriver.drop))),
         (times, "_BACK_OFF_S", 1),
         (times, "_BACK_OFF_S_MAX", BACKOFF_S_MAX),
         (rotation, "PAUSE_S_MAX", BACKOFF_S_MAX),
@@ -65,4 +77,4 @@ def real_drivers() -> Iterator[None]:
     with ExitStack() as stack:
         for owner, name, value in replacements:
             stack.enter_context(mock.patch.object(owner, name, value))
-        yield
+        yield link

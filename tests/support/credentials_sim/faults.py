@@ -19,15 +19,17 @@ T = TypeVar("T")
 
 async def disturbed(world: World, site: Site, mount: Mount, request: Awaitable[T]) -> T:
     """Run a request. Sometimes its leader is killed meanwhile, or a client asks the mount for credentials."""
-    kind = world.rng.choices(["none", "leader kill", "race", "partition"], [12, 3, 4, 1])[0]
+    kind = world.rng.choices(["none", "leader kill", "race", "partition", "lost response"], [10, 4, 4, 1, 2])[0]
     if kind == "none":
         return await request
     world.counts[f"{kind} during a request"] += 1
     world.trace.add(f"  with a {kind}")
     if kind == "partition":
         _disconnect(world, world.secondary)
+    world.link.loses_response = kind == "lost response"
     rival = _kill_leader(world, site) if kind == "leader kill" else _race(world, mount)
     result, _ = await asyncio.gather(_soon(world, request, 2), _soon(world, rival, 5))
+    world.link.loses_response = False
     world.network.cut.clear()
     return result
 

@@ -34,6 +34,7 @@ STEPS: dict[Step, int] = {
     steps.renew: 3,
     steps.revoke_lease: 3,
     steps.revoke_prefix: 4,
+    steps.revoke_during_outage: 1,
     steps.revoke_token: 1,
     steps.force_revocation: 1,
     steps.rotate_root: 3,
@@ -71,8 +72,8 @@ def run_scenario(scenario: Step, seed: int) -> Result:
         await scenario(world)
         await _finish(world)
 
-    with running_servers() as servers, real_drivers():
-        return simulate(seed, partial(World, servers), run, "simulate-credentials")
+    with running_servers() as servers, real_drivers() as link:
+        return simulate(seed, partial(World, servers, link), run, "simulate-credentials")
 
 
 async def _take_random_steps(world: World) -> None:

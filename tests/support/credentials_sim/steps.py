@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from support.credentials_sim import checks
-from support.credentials_sim.faults import disturbed
+from support.credentials_sim.faults import disturbed, wait
 from support.credentials_sim.model import Credential, Mount, Status
 from support.credentials_sim.servers import INITIAL_PASSWORD, Server
 from support.credentials_sim.world import NAMESPACES, TTL_S, World, now_s
@@ -178,6 +178,13 @@ async def renew(world: World) -> None:
 async def revoke_lease(world: World) -> None:
     credential = _choose_credential(world)
     await _revoke(world, credential, f"revoke/{credential.lease_id}", [credential])
+
+
+async def revoke_during_outage(world: World) -> None:
+    credential = _choose_credential(world)
+    credential.mount.server.kill()
+    await _revoke(world, credential, f"revoke/{credential.lease_id}", [credential])
+    await wait(world)
 
 
 async def revoke_prefix(world: World) -> None:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+from support.credentials_sim.environment import Link
 from support.credentials_sim.model import Credential, Mount
 from support.credentials_sim.servers import Server
 from support.credentials_sim.sites import Site
@@ -32,9 +33,10 @@ def now_s() -> float:
 class World(BaseWorld):
     """The state of one run. In every third seed, the primary has three nodes."""
 
-    def __init__(self, servers: Sequence[Server], seed: int, folder: Path, trace: Trace) -> None:
+    def __init__(self, servers: Sequence[Server], link: Link, seed: int, folder: Path, trace: Trace) -> None:
         london = ("london",) if seed % 3 else ("london-a", "london-b", "london-c")
         super().__init__(seed, folder, trace, ("paris", "rome", *london))
+        self.link = link
         self.servers = servers
         self.standby = Site("DR secondary", self.clusters[:1], self.rng)
         self.secondary = Site("secondary", self.clusters[1:2], self.rng)
