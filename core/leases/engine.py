@@ -20,12 +20,13 @@ from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.leases.synchronous import revoke_now
+from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix, revoke_tokens
 from holdfast.core.leases.token_prefix_scan import count_response
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -271,6 +272,18 @@ class LeasesEngine:
     async def _revoke_now(self, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> Response:
         """Revoke leases. Those that fail are reported, and queued for retries."""
         hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
+        if not await claim(hooks, txn, ids, ctx.now):
+            return await self._attempt(hooks, txn, ids, ctx)
+
+        async def finish(commit: Commit) -> Sequence[str]:
+            response = await commit(lambda txn: self._attempt(hooks, txn, ids, ctx))
+            if response.refusal:
+                raise FollowUpFailed(response.refusal)
+            return ()
+
+        return Response(follow_up=finish)
+
+    async def _attempt(self, hooks: LeaseHooks, txn: Transaction, ids: Sequence[str], ctx: HandlerContext) -> Response:
         problems = await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S if ctx.vault_api else None)
         if not problems:
             return Response()

@@ -69,6 +69,12 @@ class LeaseHooks:
             return False
         return engine.revoke is None or engine.revokes_in_view
 
+    async def check_allowed(self, txn: Transaction, entry: LeaseEntry) -> None:
+        """Raise an error if this cluster must not renew or revoke a lease now."""
+        self._check_side_effects()
+        if not self.in_view(entry):
+            await check_activated(txn)
+
     def many(self, entry: LeaseEntry) -> bool:
         """Return whether the engine supports batch revocation (see RevokesManyLeases)."""
         return self._engines.get(entry.mount_type, NO_HOOKS).revoke_many is not None
@@ -148,9 +154,7 @@ class LeaseHooks:
         *,
         is_revocation: bool = True,
     ) -> R:
-        self._check_side_effects()
-        if not self.in_view(entry):
-            await check_activated(txn)
+        await self.check_allowed(txn, entry)
         try:
             async with asyncio.timeout(LEASE_CALL_S):
                 with calling_for(entry.mount, _tenant_of(entry), LEASE_CALL_S, is_revocation=is_revocation):

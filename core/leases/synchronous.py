@@ -4,17 +4,36 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from itertools import groupby
 
 from holdfast.core.leases import store
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks
-from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.revocation import finish_revocation
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.storage.transaction import Transaction
 
 _TIMED_OUT = "TimeoutError"
+
+_CLAIM = timedelta(seconds=25)
+"""How long the leader leaves a lease to the request that is revoking it."""
+
+
+async def claim(hooks: LeaseHooks, txn: Transaction, ids: Sequence[str], now: datetime) -> bool:
+    """Mark the valid leases that have credentials in external systems. Return whether there are any.
+
+    Commit this before `revoke_now`. Otherwise an interrupted request could leave a valid lease without a credential.
+    """
+    view = txn.view(LEASES_PREFIX)
+    has_claimed = False
+    for lease_id in ids:
+        entry = await store.load(view, lease_id)
+        if entry is not None and entry.state is LeaseState.HELD and not hooks.in_view(entry):
+            await hooks.check_allowed(txn, entry)
+            store.mark_for_revocation(view, entry, now + _CLAIM)
+            has_claimed = True
+    return has_claimed
 
 
 async def revoke_now(
@@ -43,6 +62,9 @@ async def revoke_now(
             elif entry.id in outcomes:
                 finish_revocation(view, entry, now)
                 del problems[entry.id]
+    for entry in entries:
+        if entry.id in problems and entry.state is LeaseState.REVOKING and not entry.tries:  # ends a claim
+            store.mark_for_revocation(view, entry, now)
     return problems
 
 

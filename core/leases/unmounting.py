@@ -20,7 +20,7 @@ from holdfast.core.leases.entries import LeaseState
 from holdfast.core.leases.prefixes import ids_of_mount
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.leases.synchronous import revoke_now
+from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.tombstones import Tombstone
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH
@@ -198,29 +198,37 @@ class _Removal:
     async def _revoke(self, mounts: Sequence[Mount], commit: Commit) -> str:
         """Revoke the mounts' leases until a page has failures. Return their causes, or ""."""
         for mount in mounts:
-            after: str | None = ""
-            while after is not None:
-                try:
-                    after, problem = await commit(partial(self._revoke_page, f"mount/{mount.uuid}", after))
-                except Inconsistent as error:
-                    return error.message
-                if problem:
-                    return problem
+            after = ""
+            try:
+                while page := await commit(partial(self._claim_page, f"mount/{mount.uuid}", after)):
+                    after, ids = page
+                    if problem := await commit(partial(self._revoke_page, ids)):
+                        return problem
+            except Inconsistent as error:
+                return error.message
         return ""
 
-    async def _revoke_page(self, index: str, after: str, txn: Transaction) -> tuple[str | None, str]:
+    async def _claim_page(self, index: str, after: str, txn: Transaction) -> tuple[str, list[str]] | None:
+        """Return the next cursor and the IDs to revoke, or None at the end."""
         refs = await txn.unchecked(txn.list(f"{LEASES_PREFIX}/{index}", after=after, limit=TOGETHER_MAX))
         if not refs:
-            return None, ""
-        timeout_s = self.deadline - asyncio.get_running_loop().time()
-        if timeout_s <= 0:
-            return None, "too many for one request"
+            return None
         ids = await expiration.ids_to_mark(txn, [f"{index}/{ref}" for ref in refs])
+        if self._remaining_s() > 0:
+            await claim(self.hooks, txn, ids, self.ctx.now)
+        return refs[-1], ids
+
+    async def _revoke_page(self, ids: Sequence[str], txn: Transaction) -> str:
+        if (timeout_s := self._remaining_s()) <= 0:
+            return "too many for one request"
         entries = [await store.load(txn.view(LEASES_PREFIX), lease_id) for lease_id in ids]
-        ids = [entry.id for entry in entries if entry is not None and not entry.force]
-        problems = await revoke_now(self.hooks, txn, ids, self.ctx.now, timeout_s=timeout_s)
+        unforced = [entry.id for entry in entries if entry is not None and not entry.force]
+        problems = await revoke_now(self.hooks, txn, unforced, self.ctx.now, timeout_s=timeout_s)
         await expiration.mark(txn, list(problems), self.ctx.now)
-        return refs[-1], ", ".join(sorted(set(problems.values())))
+        return ", ".join(sorted(set(problems.values())))
+
+    def _remaining_s(self) -> float:
+        return self.deadline - asyncio.get_running_loop().time()
 
     async def _queue_revocation(self, mount: Mount, txn: Transaction) -> None:
         job = revocation_jobs.Job(mount=mount.uuid)

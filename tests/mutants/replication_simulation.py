@@ -37,6 +37,7 @@ EXPECTED_VIOLATIONS = {
     "credentials": {
         "revocation_loses_its_connection": ("obligation",),
         "revocation_not_awaited_by_unmount": ("revoked",),
+        "revocation_is_not_stored_first": ("agreement",),
         "revocation_gives_up": ("obligation",),
         "revocation_misses_moved_leases": ("revoked", "obligation"),
     },

@@ -20,6 +20,12 @@ MUTANTS = (
         (f"{_OBLIGATIONS}removal_succeeds_only_when_the_credentials_are_gone",),
     ),
     Mutant(
+        "revocation_is_not_stored_first",
+        "an interrupted revocation is forgotten, and leaves a valid lease whose credential may be gone",
+        Edit("core/leases/synchronous.py", "claim", "entry.state is LeaseState.HELD", "False"),
+        (f"{_OBLIGATIONS}leader_finishes_an_interrupted_revocation",),
+    ),
+    Mutant(
         "revocation_gives_up",
         "a credential that expires during a long outage stays valid forever",
         Edit("core/leases/irrevocable.py", "IrrevocableScan.next_due", "overdue(entry.due, now)", "False"),

@@ -13,7 +13,7 @@ from holdfast.core.leases.times import TRIES_MAX
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.proto.errors import FailedPrecondition, NotFound, Unavailable
+from holdfast.proto.errors import FailedPrecondition, NotFound, OutcomeUnknown, Sealed, Unavailable
 from holdfast.storage.transaction import Transaction
 
 LONGEST_BACKOFF_S = 760
@@ -183,3 +183,26 @@ async def test_inactive_import_is_unmounted_without_calling_the_engine() -> None
     await node.jobs.housekeeper.step()
     await run_leader(node, LONGEST_BACKOFF_S)
     assert engine.attempts == 0
+
+
+@pytest.mark.parametrize(
+    ("operation", "path", "data"),
+    [("update", "sys/leases/revoke-prefix/lease", {"sync": True}), ("delete", "sys/mounts/lease", {})],
+)
+async def test_leader_finishes_an_interrupted_revocation(operation: str, path: str, data: dict[str, bool]) -> None:
+    engine = ExternalEngine()
+    node = await lease_node(engine)
+    lease = await issue_at(node, "lease")
+
+    async def seal() -> None:
+        await run_leader(node, 1)
+        raise Sealed("this node is sealed")
+
+    engine.during_revocation.append(seal)
+    with pytest.raises((Sealed, OutcomeUnknown)):
+        await node.ask(operation, path, data)
+    assert engine.attempts == 1, "the leader must not compete with the request"
+    with pytest.raises(FailedPrecondition, match="being revoked"):
+        await node.ask("update", "sys/leases/renew", {"lease_id": lease})
+    await run_leader(node, 30)
+    assert engine.revoked == {lease}
