@@ -45,5 +45,10 @@ async def load_all(txn: Transaction, dropping: Iterable[str]) -> list[Tombstone]
     return found
 
 
+def is_tombstone(path: str) -> bool:
+    """Return whether a storage path is that of a tombstone."""
+    return path == _path(path.rpartition("/")[0])
+
+
 def _path(prefix: str) -> str:
     return f"{prefix}/tombstone-{prefix.rpartition('/')[2]}"

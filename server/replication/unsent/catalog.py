@@ -11,6 +11,7 @@ from functools import partial
 
 from holdfast.core.background.garbage_collection import scopes_after
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
+from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
@@ -52,7 +53,7 @@ class Catalog:
         catalog = cls(retained, now)
         await catalog._load_tables(txn)
         for path in retained.entries:
-            if (match := _AREA.fullmatch(path)) is not None:
+            if (match := _AREA.fullmatch(path)) is not None and not is_tombstone(path):
                 catalog._areas[match[1], match[2] or "", match[3]].append(match[4] or "")
         return catalog
 

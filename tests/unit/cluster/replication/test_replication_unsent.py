@@ -16,6 +16,7 @@ from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.restore.erasures import may_be_erased
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
@@ -537,3 +538,11 @@ async def test_unsent_metadata_does_not_replace_that_of_a_reencrypted_version() 
     paris.time -= 1800  # as a third cluster's change, which is older than this fork
     await paris.ask("update", "secret/metadata/app", {"key": "transit/a"})
     assert list((await sites.listed()).values()) == ["write conflict"]
+
+
+async def test_the_tombstone_of_a_disabled_mount_is_not_a_change_of_its_own() -> None:
+    sites = Failover(await CoreNode(engines=[DatabaseEngine()]).bootstrap())
+    await sites.london.ask("update", "sys/mounts/db", {"type": "database"})
+    await sites.promote()
+    await sites.london.ask("delete", "sys/mounts/db")
+    assert list(await sites.listed()) == ["sys/mounts/db"]
