@@ -81,6 +81,7 @@ class Unmounter:
         mounts = contents.mounts.values()
         leased = [mount async for mount in paced(mounts) if await _has_leases(txn, mount)]
         external = [mount for mount in leased if not hooks.revokes_in_view(mount.type)]
+        internal = [mount for mount in leased if hooks.revokes_in_view(mount.type)]
         awaited = [mount for mount in mounts if mount.kind is Kind.SECRET and not hooks.revokes_in_view(mount.type)]
         disabled = await tombstones.load_all(txn, contents.dropping)
         tombstone = _build_tombstone(path, awaited, disabled)
@@ -90,10 +91,15 @@ class Unmounter:
             if (prefix := await remove(txn)) and tombstone.mounts:
                 tombstones.save(txn, prefix, tombstone)
 
+        async def after_removal(commit: Commit) -> Sequence[str]:
+            warnings = await removal.revoke_rest([*awaited, *internal], commit)
+            return *warnings, *await self._confirm(ctx, tombstone, removal.deadline, commit)
+
         if not (external or disabled or self._awaits_secondaries(tombstone, sys.maxsize)):
             await write_removal(txn)
-            follow_up = partial(removal.revoke_rest, leased) if leased else None
-            return Response(follow_up=follow_up, warnings=self._warn_on_secondary(ctx, tombstone))
+            # The primary commits a secondary's removal, and cannot check that the secondary still has no leases.
+            may_have_leases = leased or (awaited and self._role().primary is not None)
+            return Response(follow_up=after_removal if may_have_leases else None)
         if not await is_activated(txn):
             await remove(txn)
             return Response(warnings=(_HELD,))
@@ -103,8 +109,7 @@ class Unmounter:
         async def finish(commit: Commit) -> Sequence[str]:
             await removal.revoke_first(external, commit)
             await commit(write_removal)
-            warnings = await removal.revoke_rest(leased, commit)
-            return *warnings, *await self._confirm(ctx, tombstone, removal.deadline, commit)
+            return await after_removal(commit)
 
         return Response(follow_up=finish)
 

@@ -21,6 +21,7 @@ from holdfast.core.plugin import Engine, NewLease, Operation, OperationSpec, Pat
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.batch import Batch
 from holdfast.storage.transaction import Transaction
 
 
@@ -213,3 +214,24 @@ async def test_revocation_by_prefix_warns_that_other_clusters_have_their_own_lea
             await cluster.ask("read", "db/creds")
             [warning] = (await cluster.respond("update", "sys/leases/revoke-prefix/db", {"sync": True})).warnings
             assert "other active clusters" in warning
+
+
+@virtual
+async def test_unmount_at_a_secondary_revokes_a_lease_that_is_issued_before_the_primary_commits() -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
+        await secondary.ask("update", "db/config")
+        raft = primary.cluster.raft
+        propose = raft.propose
+
+        async def issue_first(batch: Batch, **options: Any) -> Any:
+            if batch.puts:
+                raft.propose = propose
+                await secondary.ask("read", "db/creds")
+            return await propose(batch, **options)
+
+        raft.propose = issue_first
+        await secondary.ask("delete", "sys/mounts/db")
+        assert raft.propose is propose
+        assert engine.users == 0
