@@ -39,6 +39,7 @@ IGNORED_FIELDS = {
     "Pulled": {"segment", "timeline", "top"},
     "Reported": {"fenced"},
     "Secondary": {"former_downstream"},
+    "Site": {"region"},
     "Supersede": {"siblings", "timeline"},
     "Superseded": {"divergence"},
 }

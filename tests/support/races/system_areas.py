@@ -192,6 +192,7 @@ _LEASES = [
     *_as("<owner>", read("m/creds/web"), read("m/creds/web").saving("<lease>", lambda response: response.lease_id)),
     listing("sys/leases/lookup/m/creds/web"),
     read("sys/leases/count", type="irrevocable"),
+    read("sys/attention"),
     *(write(f"sys/{verb}", lease_id="<lease>").undone() for verb in ("leases/lookup", "renew", "revoke")),
     *(write(f"sys/{verb}/m/creds").undone() for verb in ("revoke-prefix", "revoke-force")),
     write("sys/leases/revoke-prefix/m", sync=False).undone(),
