@@ -13,7 +13,9 @@ TIMEOUT_S = 3.0
 def scrape(world: World, node: Node) -> dict[str, float]:
     """Return a node's samples, keyed by name and labels as exposed. Raises OSError if the node does not respond."""
     context = client_context(cafile=str(world.cluster.certs_dir / "ca.crt"))
-    url = f"https://{node.metrics_address}/metrics"
+    host = node.api_address.rpartition(":")[0]  # the name that clients use, so that their DNS outage fails scrapes too
+    port = node.metrics_address.rpartition(":")[2]
+    url = f"https://{host}:{port}/metrics"
     with urllib.request.urlopen(url, context=context, timeout=TIMEOUT_S) as page:
         return samples(page.read().decode())
 
