@@ -232,5 +232,7 @@ class Write:
     """Releases the slots that the write holds for its side effect."""
     caught_up: bool = False
     """This performance secondary has caught up with its primary since the request arrived."""
+    reauthorized: bool = False
+    """A follower or worker has evaluated it again, because its authorization aged during an external call."""
     use_claim: bytes = b""
     """On a performance secondary, the marker with which the write reserved one use of its token."""

@@ -47,7 +47,7 @@ Step = Callable[[Call, Transaction], Awaitable[T]]
 
 
 class Reevaluate(Exception):
-    """Raised by a write's evaluation after it has changed state that it depends on, so that it is evaluated again."""
+    """Raised by a write's evaluation after something that it depends on has changed, so that it is evaluated again."""
 
 
 class _Contended(NamedTuple):

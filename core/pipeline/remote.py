@@ -14,7 +14,7 @@ from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.table import Kind, mount_table
 from holdfast.core.pipeline.allowlist import RENEWAL_METHODS, is_listed
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, HandOver, MainProcess, Write
-from holdfast.core.pipeline.committer import Committer, Proposal, Step
+from holdfast.core.pipeline.committer import Committer, Proposal, Reevaluate, Step
 from holdfast.core.pipeline.leader_link import LeaderLink
 from holdfast.core.pipeline.logins import LoginAttempt, has_user_lockout
 from holdfast.core.pipeline.submission import Submission, sign
@@ -131,7 +131,14 @@ class RemoteWritePath(WritePath):
         evaluated = await super()._evaluate(write, login, admitted)
         if admitted.is_public and write.call.trail.issued_token is None:  # the login needs MFA
             raise HandOver
-        return evaluated._replace(decided_s=admitted.context.now.timestamp())
+        decided_s = admitted.context.now.timestamp()
+        if admitted.route.spec.calls_external and not write.reauthorized and self._is_about_to_expire(decided_s):
+            write.reauthorized = True
+            raise Reevaluate  # the external response is memoized here, whereas the leader would request it again
+        return evaluated._replace(decided_s=decided_s)
+
+    def _is_about_to_expire(self, decided_s: float) -> bool:
+        return self._committer.runtime.wall_clock() - decided_s > DECISION_AGE_S_MAX * 0.75
 
 
 def _is_replicated(route: Route) -> bool:

@@ -121,3 +121,21 @@ async def test_a_login_is_evaluated_where_it_arrives_and_rejected_by_the_leader(
         await leader.ask("delete", f"auth/m/{method.role}")
         with pytest.raises(Unauthenticated):
             await site.handle(leader.request("update", login, token="", **method.valid))
+
+
+async def test_login_that_waited_for_its_review_is_not_reviewed_again_by_the_leader() -> None:
+    pair = await Pair(methods=lambda: [KubernetesMethod()]).start()
+    reviews = []
+
+    def review_slowly(request: ReceivedRequest) -> tuple[int, bytes]:
+        reviews.append(request)
+        pair.leader.time = pair.follower.time = pair.leader.time + 5
+        user = {"username": "system:serviceaccount:shop:web", "uid": "1"}
+        return 201, json.dumps({"status": {"authenticated": True, "user": user}}).encode()
+
+    with stub_http_server(review_slowly) as url:
+        await pair.leader.ask("update", "sys/auth/m", {"type": "kubernetes"})
+        method = await kubernetes(pair.leader, url)
+        login = pair.leader.request("update", "auth/m/login", token="", timeout_s=60, **method.valid)
+        assert (await pair.follower.core.handle(login)).auth
+    assert (len(reviews), pair.forwarded) == (1, [])
