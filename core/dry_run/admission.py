@@ -106,6 +106,9 @@ class DryRunAdmission(Admission):
         )
         self._dry_run = policy
 
+    async def _vault_mode_would_grant(self, *_args: Any, **_options: Any) -> bool:
+        return False  # the trial would note the hypothetical decision in place of the denial
+
     async def _find(self, *args: Any, **options: Any) -> MatchedPath | HoldfastError:
         found, trial = await super()._find(*args, **options), self._dry_run.trial
         trial.match = trial.match or found  # not that of a subrequest
