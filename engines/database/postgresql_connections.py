@@ -151,7 +151,8 @@ async def _resolve(server: dict[str, str]) -> dict[str, str]:
         raise NothingDone(_connection_error(error)) from None
     except Overloaded as error:
         raise NothingDone(error) from None
-    return {name: ",".join(str(each.get(name, "")) for each in resolved) for name in {*server, "hostaddr"}}
+    names = {name for each in resolved for name in each}  # an empty value would override libpq's variable
+    return {name: ",".join(str(each.get(name, "")) for each in resolved) for name in names & {*server, "hostaddr"}}
 
 
 async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, servers_left: int) -> Any:
