@@ -55,7 +55,7 @@ MUTANTS = (
         "a fenced primary revokes credentials whose lease the promoted cluster has renewed",
         Edit(
             "core/leases/engine_calls.py",
-            "LeaseHooks._call",
+            "LeaseHooks.check_allowed",
             "self._check_side_effects()\nif not self.in_view(entry): ...",
             "if not self.in_view(entry): ...",
         ),
