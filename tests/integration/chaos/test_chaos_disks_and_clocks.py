@@ -138,10 +138,13 @@ def test_the_wall_clock_of_the_leader_jumps_and_leadership_stays(world: World) -
         finally:
             injection.heal()
 
+    def uses_corrected_time() -> None:
+        put(world, "clock", 2)
+        with world.cluster.client() as client:
+            assert abs((client.kv.get("clock").created_time - datetime.now(UTC)).total_seconds()) < 100
+
     eventually_passes(stays, "the leader keeps its office")
-    put(world, "clock", 2)
-    with world.cluster.client() as client:
-        assert abs((client.kv.get("clock").created_time - datetime.now(UTC)).total_seconds()) < 100
+    eventually_passes(uses_corrected_time, "followers, which also evaluate writes, learn the leader's time")
 
 
 def test_clock_drift_changes_clock_rate(world: World) -> None:
