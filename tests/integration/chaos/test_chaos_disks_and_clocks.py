@@ -148,11 +148,13 @@ def test_the_wall_clock_of_the_leader_jumps_and_leadership_stays(world: World) -
 
 
 def test_clock_drift_changes_clock_rate(world: World) -> None:
+    def is_ahead() -> None:
+        put(world, "drift", 1)
+        with world.cluster.client() as client:
+            assert (client.kv.get("drift").created_time - datetime.now(UTC)).total_seconds() > 40
+
     injection = drifting_clock("all", 100_000_000).inject(world)
-    time.sleep(0.5)
-    put(world, "drift", 1)
-    with world.cluster.client() as client:
-        assert (client.kv.get("drift").created_time - datetime.now(UTC)).total_seconds() > 40
+    eventually_passes(is_ahead, "the node that evaluates the write has the leader's fast time")
     injection.heal()
 
 
