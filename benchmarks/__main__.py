@@ -9,6 +9,7 @@ import click
 
 from holdfast.benchmarks.audit_search import audit_search
 from holdfast.benchmarks.browsing import browse
+from holdfast.benchmarks.calls.command import calls
 from holdfast.benchmarks.consensus import consensus
 from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.isolation.command import isolation
@@ -32,6 +33,7 @@ def main() -> None:
       holdfast-bench fleet
       holdfast-bench run
       holdfast-bench run get put --server holdfast --server holdfast@HEAD~1
+      holdfast-bench calls
       holdfast-bench scale --secrets 100000
       holdfast-bench browse
       holdfast-bench requests
@@ -47,6 +49,7 @@ def main() -> None:
 
 main.add_command(fleet)
 main.add_command(run)
+main.add_command(calls)
 main.add_command(scale)
 main.add_command(browse)
 main.add_command(results)

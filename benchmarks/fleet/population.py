@@ -113,9 +113,9 @@ class Fleet:
     def setup_steps(self) -> dict[str, Callable[[], None]]:
         """Return the named steps that load the fleet, in order."""
         return {
-            "policies and roles": self._create_applications,
-            "secrets": self._write_secrets,
-            "logins": self._log_in,
+            "policies and roles": self.create_applications,
+            "secrets": self.write_secrets,
+            "logins": self.log_in,
             "complete cluster": self.cluster.started.finish_setup,
             "cache warm-up": self._warm_caches,
             "voters": self.cluster.wait_for_voters,
@@ -141,6 +141,10 @@ class Fleet:
             else:
                 yield _write_secret(path, token) if lot < 2 * changes else read_secret(path, token)
 
+    def read(self, instance: int, secret: int) -> Call:
+        """Build an instance's read of one of its application's secrets."""
+        return read_secret(self._path(instance, secret), self._tokens[instance])
+
     def login(self, instance: int) -> Call:
         """Build the JWT login of an instance."""
         body = {"role": f"app-{instance % self.size.policies}", "jwt": self._identities.jwts[instance]}
@@ -164,7 +168,8 @@ class Fleet:
     def _path(self, instance: int, secret: int) -> str:
         return f"apps/{instance % self.size.policies}/s{secret}"
 
-    def _create_applications(self) -> None:
+    def create_applications(self) -> None:
+        """Create the mounts, policies and roles."""
         cluster, count = self.cluster, self.size.policies
         key = {"key_type": "ec", "key_bits": 256}
         allowed = dict.fromkeys((f"secret/data/{HOT}", f"secret/metadata/{HOT}", ENCRYPT, ISSUE), ("read", "update"))
@@ -193,7 +198,8 @@ class Fleet:
         }
         cluster.send_all([build_request(path, cluster.root_token, body) for path, body in writes.items()])
 
-    def _write_secrets(self) -> None:
+    def write_secrets(self) -> None:
+        """Write all secrets, in bulk if the server can."""
         cluster, size = self.cluster, self.size
         paths = [self._path(app, secret) for app in range(size.policies) for secret in range(size.secrets_each)]
         secrets = [(path, _content(path)) for path in (HOT, *paths)]
@@ -210,7 +216,8 @@ class Fleet:
         for first in range(0, len(imports), _IMPORTS_IN_FLIGHT):
             cluster.send_all(imports[first : first + _IMPORTS_IN_FLIGHT])
 
-    def _log_in(self) -> None:
+    def log_in(self) -> None:
+        """Get a token for every instance."""
         responses = self.cluster.send_all([self.login(instance) for instance in range(self.size.tokens)])
         self._tokens = [json.loads(response)["auth"]["client_token"] for response in responses]
 
@@ -225,7 +232,7 @@ class Fleet:
         else:
             addresses = [cluster.find_leader()]
         for address in addresses:
-            reads = [read_secret(self._path(n, next(secrets)), token) for n, token in enumerate(self._tokens)]
+            reads = [self.read(instance, next(secrets)) for instance in range(self.size.tokens)]
             cluster.send_all(reads, address)
 
 

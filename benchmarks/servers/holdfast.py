@@ -93,12 +93,15 @@ class StartedHoldfast(Holdfast):
         workers: int = 0,
         python: str = "",
         plugin: Path | None = None,
+        vault_mode: bool = False,
+        launcher: Sequence[str] = (),
     ) -> None:
         """Start the nodes, from the commit `ref` if it is given.
 
         bulk_load: the caller calls `finish_setup` later. workers: the number of worker processes of each node.
         python: the interpreter of the nodes, if it is not this one.
         plugin: a binary plugin to install in the plugin directory.
+        launcher: the interpreter's first arguments, before those that run a node.
         """
         name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
         name += f"+{Path(python).name}" if python else ""
@@ -106,9 +109,11 @@ class StartedHoldfast(Holdfast):
         self.workers = workers
         self._folder = folder
         self.cluster = _create_cluster(folder, nodes, ref)
-        for node in self.cluster.nodes if python else ():
-            node.daemon[0] = python
+        for node in self.cluster.nodes:
+            node.daemon[:1] = [python or node.daemon[0], *launcher]
         settings: dict[str, object] = {"workers": workers} if workers else {}
+        if vault_mode:
+            settings["vault_mode"] = True
         if plugin:
             settings |= {**install_plugin(plugin, folder), "plugin_allow_node_user": True}
         for node in self.cluster.nodes if settings else ():

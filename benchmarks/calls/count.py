@@ -1,0 +1,97 @@
+"""Counts the Python calls of reads in all threads of all nodes, on a small cluster of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import signal
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from holdfast.benchmarks.calls import launcher
+from holdfast.benchmarks.fleet.cluster import HttpCluster
+from holdfast.benchmarks.fleet.population import HOT, Fleet, FleetSize, read_secret, sign_identities
+from holdfast.benchmarks.load import run_closed_loop
+from holdfast.benchmarks.servers.contract import ServerError
+from holdfast.benchmarks.servers.holdfast import StartedHoldfast
+from holdfast.benchmarks.wire.contract import Call, Connection
+
+UNCACHED = "uncached read"
+IN_FLIGHT = 48
+READS = 2000
+
+CallCounts = Mapping[str, float]
+"""Calls per read, by `module:function`."""
+
+_APPLICATIONS = 50
+_HTTP2_CONNECTIONS = 8
+_ACKNOWLEDGE_S = 30.0
+_RAFT_MODULES = ("holdfast.cluster.raft.", "holdfast.cluster.peer.", "pysyncobj.")
+
+
+def outside_raft(counts: CallCounts) -> CallCounts:
+    """Omit the functions of Raft and its transport. The storage and library functions that they call remain."""
+    return {name: calls for name, calls in counts.items() if not name.startswith(_RAFT_MODULES)}
+
+
+def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, CallCounts]:
+    """Return the counts for each kind of read at the leader. Raises ServerError.
+
+    An uncached read is the first read of a secret, by a token that has read another secret in the same folder.
+    """
+    with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as name:
+        directory = Path(name)
+        command = ("-P", launcher.__file__, name)
+        started = StartedHoldfast(directory / "nodes", nodes, commit, vault_mode=True, launcher=command)
+        with contextlib.closing(started):
+            cluster = HttpCluster(started)
+            size = FleetSize(_APPLICATIONS, _APPLICATIONS, reads + 2 * _APPLICATIONS, names=1)
+            fleet = Fleet(cluster, size, sign_identities(size.tokens), seed=1)
+            fleet.create_applications()
+            fleet.write_secrets()
+            fleet.log_in()
+            hot = read_secret(HOT, fleet.token)
+            for _ in range(2):
+                cluster.send_all([hot, *(fleet.read(instance, 0) for instance in range(size.tokens))])
+            uncached = [fleet.read(number % size.tokens, 1 + number // size.tokens) for number in range(reads)]
+            over_grpc = [started.calls.get(0)] * reads
+            return {
+                UNCACHED: _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), uncached),
+                "repeated read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), [hot] * reads),
+                "repeated gRPC read": _count(cluster, directory, cluster.connect_http2(_HTTP2_CONNECTIONS), over_grpc),
+            }
+
+
+def _count(
+    cluster: HttpCluster, directory: Path, connections: Sequence[Connection], reads: Sequence[Call]
+) -> CallCounts:
+    with contextlib.ExitStack() as stack:
+        for connection in connections:
+            stack.enter_context(contextlib.closing(connection)).open()
+        _signal_nodes(cluster, directory, signal.SIGUSR1)
+        result = run_closed_loop(connections, iter(reads), IN_FLIGHT)
+        counts = _signal_nodes(cluster, directory, signal.SIGUSR2)
+    if result.failed:
+        raise ServerError(f"{cluster.name} failed reads while its calls were counted: {dict(result.failures)}")
+    return {name: calls / result.operations for name, calls in counts.items()}
+
+
+def _signal_nodes(cluster: HttpCluster, directory: Path, number: int) -> Counter[str]:
+    """Signal every node's launcher, and return the sum of their counts."""
+    for pid in cluster.pids():
+        os.kill(pid, number)
+    counts: Counter[str] = Counter()
+    deadline = time.monotonic() + _ACKNOWLEDGE_S
+    for pid in cluster.pids():
+        file = directory / f"{pid}.json"
+        while not file.exists():
+            if time.monotonic() > deadline:
+                raise ServerError(f"a node of {cluster.name} did not report its calls within {_ACKNOWLEDGE_S:.0f} s")
+            time.sleep(0.01)
+        counts.update(json.loads(file.read_text()))
+        file.unlink()
+    return counts
