@@ -11,13 +11,9 @@ import hashlib
 import json
 import re
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from holdfast.client.local_errors import LocalError
-from holdfast.client.migration.snapshot.report import Finding
-
-if TYPE_CHECKING:
-    from holdfast.client.migration.verification.comparison import Difference
+from holdfast.common.migration.findings import Finding
 
 _ID_DIGITS = 12
 _LINE = re.compile(rf"([0-9a-f]{{{_ID_DIGITS}}})([\s:,;#].*)?", re.IGNORECASE)
@@ -43,9 +39,9 @@ def finding_id(finding: Finding) -> str:
     return make_id("import", finding.severity.value, finding.kind, name, reason)
 
 
-def difference_id(difference: Difference) -> str:
+def difference_id(difference: Finding) -> str:
     """Return the ID of a difference that a verification found."""
-    return make_id("verification", difference.kind, difference.name, difference.problem)
+    return make_id("verification", difference.kind, difference.name, difference.reason)
 
 
 def read_accepted(file: Path | None) -> frozenset[str]:

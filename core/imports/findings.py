@@ -23,7 +23,7 @@ _PAGES = ROOT.shared("import-findings")
 _TEXT_BYTES_MAX = 16 * 1024
 
 
-class Finding(msgspec.Struct, frozen=True):
+class StoredFinding(msgspec.Struct, frozen=True):
     """An entry of the import's report. `name` begins with the object's namespace and mount path."""
 
     severity: str
@@ -33,13 +33,13 @@ class Finding(msgspec.Struct, frozen=True):
 
 
 class _Page(msgspec.Struct, frozen=True):
-    findings: tuple[Finding, ...] = ()
+    findings: tuple[StoredFinding, ...] = ()
     more: bool = False
     """Whether the next page belongs to the same report. A repeated import can leave further, outdated pages."""
     format: int = FORMAT
 
 
-async def stored_findings(tree: StorageView) -> list[Finding]:
+async def stored_findings(tree: StorageView) -> list[StoredFinding]:
     """Return all findings of the cluster's import. Raises BadRecord."""
     pages = [await _load(tree, 0)]
     while pages[-1].more:
@@ -52,7 +52,7 @@ async def _load(tree: StorageView, number: int) -> _Page:
 
 
 async def _write(ctx: HandlerContext, tree: StorageView) -> Response:
-    page = _Page(tuple(Finding(**finding) for finding in ctx.data["findings"]), ctx.data["more"])
+    page = _Page(tuple(StoredFinding(**finding) for finding in ctx.data["findings"]), ctx.data["more"])
     tree.put(f"{_PAGES}/{ctx.data['page']}", msgspec.msgpack.encode(page))
     return Response()
 
@@ -63,7 +63,7 @@ async def _read(ctx: HandlerContext, tree: StorageView) -> Response:
 
 
 _PAGE = {"page": Integer("Number of the page.", default=0)}
-_FINDING = {name: Text(f"The finding's {name}.", bytes_max=_TEXT_BYTES_MAX) for name in Finding.__struct_fields__}
+_FINDING = {name: Text(f"The finding's {name}.", bytes_max=_TEXT_BYTES_MAX) for name in StoredFinding.__struct_fields__}
 _FIELDS = {
     **_PAGE,
     "findings": Objects("The findings of this page.", members=_FINDING),

@@ -1,4 +1,4 @@
-"""The objects of each type of mount that `objects.py` carries, in the order in which they are written."""
+"""How `objects.py` copies back the kinds of the migration's catalog. Only the exceptions are listed here."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.common.migration import kinds as catalog
 from holdfast.core.mounts import table
 from holdfast.server.rollback import plugins
 from holdfast.server.rollback.area import Area
@@ -38,15 +39,6 @@ def _spell(parameter: str, value: Any) -> Any:
     if parameter == "provider_config":
         return json.loads(value)
     return base64.b64encode(value).decode() if isinstance(value, bytes) else value
-
-
-def _config(*secrets: str, path: str = "config", record: str = "", **options: Any) -> Kind:
-    credentials = _stored(*secrets, record=record) if secrets else None
-    return Kind(path, "configuration", **{"credentials": credentials, "record": record or path, **options})
-
-
-def _role(path: str = "roles/", **options: Any) -> Kind:
-    return Kind(path, "role", **options)
 
 
 def _flatten_connection(read: Data) -> Data:
@@ -121,9 +113,7 @@ async def _parameters(area: Area, path: str) -> frozenset[str]:
 
 
 _LDAP = ("bindpass", "client_tls_key")
-_USERS, _GROUPS = Kind("users/", "user"), Kind("groups/", "group mapping")
-_JWT = (_config(credentials=_stored("provider_config", oidc_client_secret="client_secret")), _role("role/"))  # noqa: S106
-_UNVERIFIED = {"verify_connection": False}
+_JWT = _stored("provider_config", oidc_client_secret="client_secret")  # noqa: S106
 _DATABASE_PLUGINS = frozenset(
     f"{name}-database-plugin"
     for name in ("postgresql", "mysql", "mysql-aurora", "mysql-rds", "mysql-legacy", "mongodb", "redis", "valkey")
@@ -134,100 +124,96 @@ _DATABASE_OBJECTS = {
     "static-roles": ("static role", "static-creds"),
 }
 
-AUTH_METHODS: Mapping[str, Sequence[Kind]] = {
-    "approle": (_role("role/", ignored=frozenset({"role_id"}), immutable=frozenset({"local_secret_ids"})),),
-    "aws": (
-        _config("secret_key", path="config/client"),
-        _config(path="config/identity"),
-        _config(path="config/tidy/identity-accesslist"),
-        _config(path="config/tidy/roletag-denylist"),
-        Kind("config/certificate/", "certificate", listing="config/certificates"),
-        Kind("config/sts/", "STS role"),
-        _role("role/", convert=_convert_aws_role, assigned=("role_id",)),
-        Kind("roletag-denylist/", "denied role tag"),
-    ),
-    "azure": (_config("client_secret", convert=_with_delays_in_seconds), _role("role/")),
-    "cert": (_config(), _role("certs/")),
-    "gcp": (_config("credentials"), _role("role/", convert=_convert_gcp_role, assigned=("role_id",))),
-    "github": (_config(), Kind("map/teams/", "team mapping"), Kind("map/users/", "user mapping")),
-    "jwt": _JWT,
-    "kerberos": (_config("keytab"), _config(*_LDAP, path="config/ldap"), _GROUPS),
-    "kubernetes": (_config("token_reviewer_jwt"), _role("role/")),
-    "ldap": (_config(*_LDAP), _GROUPS, _USERS),
-    "oidc": _JWT,
-    "radius": (
-        _config("secret", convert=_convert_radius, ignored=frozenset({"require_message_authenticator"})),
-        _USERS,
-    ),
-    "userpass": (Kind("users/", "user", _password_hash),),
-}
+_OWN_MODULE = frozenset(
+    {
+        "auth/cert/crls/",
+        "database/static-roles/",
+        "ldap/static-role/",
+        *(f"pki/{path}" for path in ("key/", "issuer/", "config/issuers", "config/keys", "certs/", "certs/revoked/")),
+        "ssh/config/ca",
+        "totp/keys/",
+        "transit/keys/",
+    }
+)
+"""The kinds that a read and a write cannot copy, by mount type and path. Other modules copy them."""
 
-ENGINES: Mapping[str, Sequence[Kind]] = {
-    "aws": (
-        _config("secret_key", path="config/root"),
-        _config(path="config/lease"),
-        _role(),
-        Kind("static-roles/", "static role"),
-    ),
-    "database": (
-        Kind(
-            "config/",
-            "database connection",
-            _connection_secrets,
-            _flatten_connection,
-            fixed=_UNVERIFIED,
-            free_form=True,
-            is_carried=has_known_connection,
-        ),
-        _role(is_carried=has_known_connection),
-    ),
-    "gcp": (
-        Kind("config", "configuration", _stored("credentials")),
-        Kind("roleset/", "roleset", assigned=("service_account_email",)),
-        Kind("static-account/", "static account"),
-        Kind("impersonated-account/", "impersonated account"),
-    ),
-    "kubernetes": (_config("service_account_jwt"), _role()),
-    "kv": (),
-    "ldap": (
-        _config(record="config/root", credentials=_stored("client_tls_key", record="config/root", bindpass="password")),
-        _role("role/"),
-        Kind("library/", "library"),
-    ),
-    "pki": (
-        *(Kind(f"config/{name}", "configuration") for name in ("cluster", "urls", "crl", "auto-tidy")),
-        _role(ignored=frozenset({"subject_order", "allow_token_displayname"})),
-        Kind("config/acme", "configuration", ignored=frozenset({"allowed_addresses"}), switch="enabled"),
-    ),
-    "rabbitmq": (_config(path="config/lease"), _role(convert=_as_json("vhosts", "vhost_topics"))),
-    "ssh": (_role(), Kind("config/zeroaddress", "configuration")),
-    "totp": (),
-    "transit": (Kind("config/keys", "configuration"), Kind("cache-config", "configuration")),
+_OPTIONS: Mapping[str, Mapping[str, Any]] = {
+    "auth/approle/role/": {"ignored": frozenset({"role_id"}), "immutable": frozenset({"local_secret_ids"})},
+    "auth/aws/config/client": {"credentials": _stored("secret_key")},
+    "auth/aws/role/": {"convert": _convert_aws_role, "assigned": ("role_id",)},
+    "auth/azure/config": {"credentials": _stored("client_secret"), "convert": _with_delays_in_seconds},
+    "auth/gcp/config": {"credentials": _stored("credentials")},
+    "auth/gcp/role/": {"convert": _convert_gcp_role, "assigned": ("role_id",)},
+    "auth/jwt/config": {"credentials": _JWT},
+    "auth/kerberos/config": {"credentials": _stored("keytab")},
+    "auth/kerberos/config/ldap": {"credentials": _stored(*_LDAP)},
+    "auth/kerberos/groups/": {"name": "group mapping"},
+    "auth/kubernetes/config": {"credentials": _stored("token_reviewer_jwt")},
+    "auth/ldap/config": {"credentials": _stored(*_LDAP)},
+    "auth/ldap/groups/": {"name": "group mapping"},
+    "auth/oidc/config": {"credentials": _JWT},
+    "auth/radius/config": {
+        "credentials": _stored("secret"),
+        "convert": _convert_radius,
+        "ignored": frozenset({"require_message_authenticator"}),
+    },
+    "auth/userpass/users/": {"credentials": _password_hash},
+    "aws/config/root": {"credentials": _stored("secret_key")},
+    "database/config/": {
+        "name": "database connection",
+        "credentials": _connection_secrets,
+        "convert": _flatten_connection,
+        "fixed": {"verify_connection": False},
+        "free_form": True,
+        "is_carried": has_known_connection,
+    },
+    "database/roles/": {"is_carried": has_known_connection},
+    "gcp/config": {"credentials": _stored("credentials"), "record": ""},
+    "gcp/roleset/": {"assigned": ("service_account_email",)},
+    "identity/mfa/method/totp/": {"convert": lambda read: read | {"method_name": read.get("name")}},
+    "identity/oidc/client/": {"assigned": ("client_id", "client_secret")},
+    "identity/oidc/config": {"record": ""},
+    "identity/oidc/provider/": {"ignored": frozenset({"issuer"})},
+    "kubernetes/config": {"credentials": _stored("service_account_jwt")},
+    "ldap/config": {
+        "record": "config/root",
+        "credentials": _stored("client_tls_key", record="config/root", bindpass="password"),
+    },
+    **{f"pki/config/{name}": {"record": ""} for name in ("cluster", "urls", "crl", "auto-tidy")},
+    "pki/config/acme": {"record": "", "ignored": frozenset({"allowed_addresses"}), "switch": "enabled"},
+    "pki/roles/": {"ignored": frozenset({"subject_order", "allow_token_displayname"})},
+    "rabbitmq/roles/": {"convert": _as_json("vhosts", "vhost_topics")},
+    "ssh/config/zeroaddress": {"record": ""},
+    "sys/quotas/rate-limit/": {"name": "rate limit quota", "ignored": frozenset({"name", "type", "inheritable"})},
+    "transit/cache-config": {"record": ""},
+    "transit/config/keys": {"record": ""},
 }
+"""The fields of `Kind` that do not follow from the catalog, by mount type and path."""
+
+
+def _adapt(kind: catalog.ObjectKind, prefix: str = "") -> Kind:
+    defaults: dict[str, Any] = {
+        "name": kind.noun,
+        "listing": kind.listing.removesuffix("/"),
+        "record": "" if kind.is_collection else kind.path,
+    }
+    return Kind(kind.path, **{**defaults, **_OPTIONS.get(prefix + kind.path, {})})
+
+
+def _adapt_all(kinds: Sequence[catalog.ObjectKind], prefix: str = "") -> Sequence[Kind]:
+    return tuple(_adapt(kind, prefix) for kind in kinds if prefix + kind.path not in _OWN_MODULE)
+
+
+AUTH_METHODS = {name: _adapt_all(kinds, f"auth/{name}/") for name, kinds in catalog.AUTH_METHODS.items()}
+ENGINES = {name: _adapt_all(kinds, f"{name}/") for name, kinds in catalog.ENGINES.items()}
+PASSWORD_POLICIES = _adapt(catalog.PASSWORD_POLICIES)
+MFA_METHODS = _adapt(catalog.MFA_METHODS)
+MFA_ENFORCEMENTS = _adapt(catalog.MFA_ENFORCEMENTS)
+
+NAMESPACE = _adapt_all((catalog.TOKEN_ROLES, *catalog.OIDC, catalog.QUOTAS))
+"""The objects of a namespace's built-in mounts. Rate limits come last, because they also slow the rollback."""
 
 
 def is_known(mount: table.Mount) -> bool:
     """Return whether a mount is of a type that can be carried."""
     return mount.type in (AUTH_METHODS if mount.kind is table.Kind.AUTH else ENGINES)
-
-
-PASSWORD_POLICIES = Kind("sys/policies/password/", "password policy")
-
-MFA_METHODS = Kind(
-    "identity/mfa/method/totp/", "MFA method", convert=lambda read: read | {"method_name": read.get("name")}
-)
-
-MFA_ENFORCEMENTS = Kind("identity/mfa/login-enforcement/", "MFA enforcement")
-
-NAMESPACE: Sequence[Kind] = (
-    Kind("auth/token/roles/", "token role"),
-    Kind("identity/oidc/config", "OIDC issuer"),
-    Kind("identity/oidc/key/", "OIDC key"),
-    Kind("identity/oidc/role/", "OIDC role"),
-    Kind("identity/oidc/scope/", "OIDC scope"),
-    Kind("identity/oidc/assignment/", "OIDC assignment"),
-    Kind("identity/oidc/client/", "OIDC client", assigned=("client_id", "client_secret")),
-    Kind("identity/oidc/provider/", "OIDC provider", ignored=frozenset({"issuer"})),
-    Kind("sys/quotas/rate-limit/", "rate limit quota", ignored=frozenset({"name", "type", "inheritable"})),
-)
-"""The objects of a namespace's built-in mounts. Rate limits come last, because they also slow the rollback."""

@@ -2,26 +2,16 @@
 
 from __future__ import annotations
 
-import enum
 from collections import Counter
 from dataclasses import asdict, dataclass, field
 from shlex import quote
 from typing import Any
 
+from holdfast.common.migration.findings import Finding, Severity
+
+__all__ = ["Change", "Finding", "Report", "Severity"]
+
 _LINES_MAX = 100
-
-
-class Severity(enum.StrEnum):
-    """How a finding affects the result."""
-
-    NOTE = "note"
-    NOT_CARRIED = "not_carried"
-    WITHHELD = "withheld"
-    OPEN = "open"
-    OVERWRITTEN = "overwritten"
-    FAILED = "failed"
-
-
 _TITLES = {
     Severity.NOTE: "Notes",
     Severity.NOT_CARRIED: "Not carried",
@@ -41,18 +31,6 @@ class Change:
     action: str
     kind: str
     name: str
-
-
-@dataclass(frozen=True, order=True)
-class Finding:
-    """Something that the operator must know."""
-
-    severity: Severity
-    kind: str
-    name: str
-    reason: str
-    case: str = ""
-    """The value of `-accept` that this finding needs, if any."""
 
 
 @dataclass

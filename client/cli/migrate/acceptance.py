@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
 from holdfast.client.cli.output import plain
 from holdfast.client.migration.accepted import difference_id, finding_id, read_accepted
-from holdfast.client.migration.snapshot.report import Finding, Severity
-
-if TYPE_CHECKING:
-    from holdfast.client.migration.verification.comparison import Difference
+from holdfast.common.migration.findings import Finding, Severity
 
 accepted_option = click.option(
     "--accepted",
@@ -34,11 +31,11 @@ class Acceptance:
     def select_findings(self, findings: Iterable[Finding]) -> list[Finding]:
         """Return the findings of an import that are neither notes nor accepted."""
         problems = (item for item in findings if item.severity is not Severity.NOTE)
-        return [item for item in problems if self._is_new(finding_id(item), "import", item, item.reason)]
+        return [item for item in problems if self._is_new(finding_id(item), "import", item)]
 
-    def select_differences(self, differences: Iterable[Difference]) -> list[Difference]:
+    def select_differences(self, differences: Iterable[Finding]) -> list[Finding]:
         """Return the differences of a verification that are not accepted."""
-        return [item for item in differences if self._is_new(difference_id(item), "verification", item, item.problem)]
+        return [item for item in differences if self._is_new(difference_id(item), "verification", item)]
 
     def describe(self) -> tuple[dict[str, Any], list[str]]:
         """Return what was selected, with its IDs, as JSON fields and as paragraphs. Without a file, both are empty."""
@@ -53,10 +50,10 @@ class Acceptance:
             lines.append(f"  and {len(new) - LINES_MAX:,} more (use -format=json to list all)")
         return {"not_accepted": new}, ["\n".join(lines)]
 
-    def _is_new(self, id_: str, check: str, item: Finding | Difference, problem: str) -> bool:
+    def _is_new(self, id_: str, check: str, item: Finding) -> bool:
         if id_ not in self._ids:
             subject = f"{item.kind} {item.name}".strip()
-            self._new.setdefault(id_, {"id": id_, "check": check, "subject": subject, "problem": problem})
+            self._new.setdefault(id_, {"id": id_, "check": check, "subject": subject, "problem": item.reason})
         return id_ not in self._ids
 
 

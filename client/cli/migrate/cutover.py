@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -21,8 +20,9 @@ if TYPE_CHECKING:
     from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.json_api import JsonApi
     from holdfast.client.migration.snapshot.barrier import Barrier
-    from holdfast.client.migration.verification.comparison import Difference, Result
+    from holdfast.client.migration.verification.comparison import Result
     from holdfast.client.sync import Client
+    from holdfast.common.migration.findings import Finding
 
 _NOT_COMPARED = (
     "user passwords: a password that was changed after the snapshot is not detected",
@@ -148,8 +148,8 @@ def describe_result(result: Result, *, with_snapshot: bool) -> tuple[dict[str, A
     facts = {
         "same": not result.differences,
         "compared": dict(sorted(result.compared.items())),
-        "differences": [asdict(difference) for difference in result.differences],
-        "reported": [asdict(difference) for difference in result.reported],
+        "differences": [_as_json(difference) for difference in result.differences],
+        "reported": [_as_json(difference) for difference in result.reported],
         "not_compared": list(not_compared),
     }
     parts = (
@@ -198,10 +198,14 @@ def activate(app: App, *, accept_withheld: bool, yes: bool) -> None:
     app.show(dict(response.data or {}), lambda: "Success! The cluster is activated.")
 
 
-def _format_differences(title: str, differences: Sequence[Difference]) -> str:
+def _as_json(difference: Finding) -> dict[str, str]:
+    return {"kind": difference.kind, "name": difference.name, "problem": difference.reason}
+
+
+def _format_differences(title: str, differences: Sequence[Finding]) -> str:
     from holdfast.client.cli.migrate.output import LINES_MAX
 
-    lines = [f"  {item.kind} {plain(item.name)}: {plain(item.problem)}" for item in differences[:LINES_MAX]]
+    lines = [f"  {item.kind} {plain(item.name)}: {plain(item.reason)}" for item in differences[:LINES_MAX]]
     if len(differences) > LINES_MAX:
         lines.append(f"  and {len(differences) - LINES_MAX:,} more (use -format=json to list all)")
     return "\n".join((f"{title}: {len(differences):,}", *lines)) if differences else ""

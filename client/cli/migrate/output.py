@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import asdict
 from typing import Any
 
 from holdfast.client.cli.output import plain, table
@@ -25,7 +24,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "entries": [_entry(entry) for entry in report.entries],
         "unverified": [_entry(entry) for entry in report.unverified],
         "only_in_target": [_entry(entry) for entry in report.extras],
-        "left_out": [asdict(finding) for finding in report.inventory.left_out],
+        "left_out": [finding.as_json() for finding in report.inventory.left_out],
     }
 
 

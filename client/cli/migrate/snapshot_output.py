@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import asdict
 from typing import Any
 
 from holdfast.client.cli.migrate.output import LINES_MAX
@@ -35,7 +34,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "snapshot": {"digest": report.digest, "raft_index": report.raft_index},
         "records": report.records,
         "imported": dict(sorted(report.imported.items())),
-        "findings": [asdict(finding) | {"severity": finding.severity.value} for finding in report.findings],
+        "findings": [finding.as_json() for finding in report.findings],
     }
 
 

@@ -119,5 +119,5 @@ def _verify(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) 
     fix = "The import's report does not explain this. Read the object in Vault, and write it again after the cutover."
     for item in result.differences:
         subject = f"{item.kind} {item.name}"
-        yield Finding(accepted.difference_id(item), VERIFICATION, Level.DIFFERENCE, subject, item.problem, fix)
+        yield Finding(accepted.difference_id(item), VERIFICATION, Level.DIFFERENCE, subject, item.reason, fix)
     return f"objects compared with the snapshot: {result.compared.total():,}"

@@ -108,7 +108,7 @@ def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, dec
         id_ = make_id(TEMPLATES, subject, problem)
     else:
         lost = describe_lost_grant(namespace.path + policy, rule.pattern)
-        id_, problem = difference_id(lost), lost.problem
+        id_, problem = difference_id(lost), lost.reason
     fix = (
         "If they use this policy, change their values for the template, or give them a rule without a template."
         f" Holdfast's reason: {decision.detail or 'the rule does not match'}."

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import asdict
 from datetime import UTC, datetime
 from functools import partial
 from typing import IO, TYPE_CHECKING
@@ -115,7 +114,7 @@ def finish_import(client: Client, report: Report) -> None:
 
 def _store_findings(client: Client, report: Report) -> None:
     findings = [
-        {name: str(value)[:_FINDING_CHARS_MAX] for name, value in asdict(finding).items()}
+        {name: value[:_FINDING_CHARS_MAX] for name, value in finding.as_json().items()}
         for finding in report.findings
         if finding.severity is not Severity.NOTE
     ]

@@ -2,30 +2,12 @@
 
 from __future__ import annotations
 
-import enum
 from collections import Counter
 from dataclasses import dataclass, field
 
+from holdfast.common.migration.findings import Finding, Severity
 
-class Severity(enum.StrEnum):
-    """How a finding affects the result."""
-
-    NOTE = "note"
-    """Nothing is missing, or the omission is documented."""
-    LEFT_OUT = "left_out"
-    """An object was not imported."""
-    WITHHELD = "withheld"
-    """A restriction could not be imported, so an object that it applies to was left out or disabled."""
-
-
-@dataclass(frozen=True)
-class Finding:
-    """Something that the operator must know. `name` begins with the object's namespace and mount path."""
-
-    severity: Severity
-    kind: str
-    name: str
-    reason: str
+__all__ = ["Finding", "Report", "Severity"]
 
 
 @dataclass

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from holdfast.client.migration.verification.comparison import Difference
 from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common.hcl import Body, HclError, parse
+from holdfast.common.migration.findings import Finding, Severity
 from holdfast.proto.errors import InvalidArgument
 
 ANY_NAME = "verify"
@@ -45,10 +45,10 @@ def choose_paths(pattern: str, attributes: Mapping[str, str]) -> list[str]:
     return [path for path in paths if path and "," not in path and "//" not in path]
 
 
-def describe_lost_grant(policy: str, pattern: str) -> Difference:
+def describe_lost_grant(policy: str, pattern: str) -> Finding:
     """Return the difference for a templated rule. The rehearsal and the cutover find it in different ways."""
     problem = f'the rule "{pattern}" grants access to some entities in Vault, but not in Holdfast'
-    return Difference("template", policy, problem)
+    return Finding(Severity.DIFFERENT, "template", policy, problem)
 
 
 def is_reduced(source: frozenset[str], target: frozenset[str]) -> bool:

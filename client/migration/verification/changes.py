@@ -19,8 +19,8 @@ from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import parse_json
 from holdfast.client.migration.snapshot.translators.internals import BOOKKEEPING
-from holdfast.client.migration.verification.comparison import Difference
 from holdfast.client.migration.verification.stored import LEASES, TOKENS, Token
+from holdfast.common.migration.findings import Finding, Severity
 
 _KIND = "storage entry"
 _LOCKOUTS = "core/login/lockedUsers/"
@@ -35,13 +35,13 @@ _DERIVED_IN_MOUNT = {
 
 def find_changes(
     barrier: Barrier, namespaces: Sequence[Namespace], tokens: Mapping[str, Token], current: Archive
-) -> list[Difference]:
+) -> list[Finding]:
     """Return the differences between a snapshot, with its namespaces and tokens, and a later snapshot."""
     if current.digest == barrier.archive.digest:
         return []
     changed = list(_find_changed_records(barrier.archive, current))
     if set(barrier.archive.names) - OUTSIDE_BARRIER <= {name for name, _, _ in changed}:
-        return [Difference("snapshot", "", "it is from another cluster than the running Vault")]
+        return [Finding(Severity.DIFFERENT, "snapshot", "", "it is from another cluster than the running Vault")]
     classifier = _Classifier(barrier, namespaces, tokens)
     found = (classifier.classify(*change) for change in changed if change[0] not in OUTSIDE_BARRIER)
     return list(dict.fromkeys(filter(None, found)))
@@ -69,7 +69,7 @@ class _Classifier:
         self._ended_ids = ended.keys()
         self._ended_cubbyholes = {token.cubbyhole for token in ended.values()}
 
-    def classify(self, name: str, position: int | None, value: bytes | None) -> Difference | None:
+    def classify(self, name: str, position: int | None, value: bytes | None) -> Finding | None:
         """Return the difference that a changed record stands for, or None if it does not matter."""
         old = new = None
         with suppress(*DECODING_ERRORS):
@@ -85,7 +85,9 @@ class _Classifier:
             found = self._classify_in_mount(mount, name.removeprefix(mount.records.prefix), old, new, action)
         else:
             found = self._classify_in_namespace(name.removeprefix(namespace.records.prefix), old, new, action)
-        return found and Difference(found[0], namespace.path + found[1], f"{action} in Vault after the snapshot")
+        return found and Finding(
+            Severity.DIFFERENT, found[0], namespace.path + found[1], f"{action} in Vault after the snapshot"
+        )
 
     def _classify_in_namespace(
         self, name: str, old: bytes | None, new: bytes | None, action: str

@@ -14,6 +14,7 @@ from typing import Any
 from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common import json_codec
+from holdfast.common.migration.findings import Finding, Severity
 from holdfast.proto.errors import HoldfastError, Unauthenticated, Unavailable
 
 _PENDING_MAX = 256
@@ -30,23 +31,14 @@ Describe = Callable[[Store, str], Data | None]
 """Returns the properties of a named object that must be equal in both stores; None if the store lacks the object."""
 
 
-@dataclass(frozen=True)
-class Difference:
-    """An object that differs, or that could not be compared."""
-
-    kind: str
-    name: str
-    problem: str
-
-
 @dataclass
 class Result:
     """The outcome of a verification."""
 
     compared: Counter[str] = field(default_factory=Counter)
     """The number of objects of each kind."""
-    differences: list[Difference] = field(default_factory=list)
-    reported: list[Difference] = field(default_factory=list)
+    differences: list[Finding] = field(default_factory=list)
+    reported: list[Finding] = field(default_factory=list)
     """The differences that the import's report explains. They do not fail the verification."""
 
     def merge(self, other: Result) -> None:
@@ -125,11 +117,11 @@ class Recorder:
         else:
             return
         found = self.result.reported if is_reported else self.result.differences
-        found.append(Difference(kind, prefix + name, problem))
+        found.append(Finding(Severity.DIFFERENT, kind, prefix + name, problem))
 
     def fail(self, kind: str, name: str, problem: str) -> None:
         """Record a difference."""
-        self.result.differences.append(Difference(kind, name, problem))
+        self.result.differences.append(Finding(Severity.DIFFERENT, kind, name, problem))
 
 
 class Comparison:

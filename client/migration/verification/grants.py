@@ -23,7 +23,7 @@ def compare_grants(comparison: Comparison, namespace: str, tokens: Mapping[str, 
     comparison.compare("capabilities", namespace, sorted(tokens), grants.describe)
     for policy, pattern in sorted(grants.lost_templates):
         lost = capabilities.describe_lost_grant(namespace + policy, pattern)
-        comparison.fail(lost.kind, lost.name, lost.problem)
+        comparison.fail(lost.kind, lost.name, lost.reason)
 
 
 class _Grants:

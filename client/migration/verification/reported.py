@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 
-from holdfast.client.migration.snapshot.report import Finding
+from holdfast.common.migration.findings import Finding
 
 _DETAIL = re.compile(r"(.*) \((accessor \S+|version \d+( and older)?|the [\d,]+ oldest versions)\)", re.DOTALL)
 _WHOLE_MOUNT = ("auth method", "identity store", "lease")

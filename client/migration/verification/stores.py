@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 
 from holdfast.client.migration.json_api import BadRequest, JsonApi, found
 from holdfast.client.migration.snapshot.archive import Archive, Limits
-from holdfast.client.migration.snapshot.report import Finding, Severity
+from holdfast.common.migration.findings import Finding, Severity
 from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
 
 if TYPE_CHECKING:

@@ -37,7 +37,7 @@ def find_problems(mount_type: str, vault: Mapping[str, Any], cluster: Mapping[st
         recorder = Recorder(pool, lambda _: None, ReportedObjects())
         comparison = Comparison(Responses(vault), Responses(cluster), recorder, {})
         compare_mount(comparison, "", "m/", {"type": mount_type})
-    return [difference.problem for difference in recorder.result.differences]
+    return [difference.reason for difference in recorder.result.differences]
 
 
 def kv_mount(value: object = "", limit: int = 0) -> dict[str, Any]:
