@@ -28,6 +28,7 @@ _FILES = {
     "mongodb": [_VENV / "mongodb/bin/mongod"],
     "valkey": [_VENV / "valkey/bin/valkey-server"],
     "actionlint": [_VENV / "actionlint/bin/actionlint"],
+    "consul": [_VENV / "consul/bin/consul"],
     "vault-1.1": [_VENV / "vault-1.1/bin/vault"],
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],

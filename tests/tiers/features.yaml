@@ -94,6 +94,7 @@ migration:
   from Azure: integration/client/migration/test_migrate_azure.py
   through Vault's API: integration/client/migration/test_migrate_vault.py
   from Vault's snapshot: integration/client/migration/test_migrate_vault_snapshot.py
+  from Consul storage: integration/client/migration/test_migrate_consul.py::test_export_and_snapshot_are_interchangeable_and_later_writes_are_detected
   verification: integration/client/migration/test_migrate_verify.py
   replay: integration/client/migration/test_migrate_replay.py
   rehearsal: integration/client/migration/test_migrate_rehearse.py::test_verdict_is_ready_without_differences

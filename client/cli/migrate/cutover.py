@@ -89,6 +89,7 @@ def verify(
       holdfast migrate verify -source=https://vault-1.example:8200
       holdfast migrate verify -snapshot=final.snap -format=json
     """
+    from holdfast.client.cli.migrate.sources import connect_to_consul
     from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.verification.stores import ClusterStore
 
@@ -105,7 +106,8 @@ def verify(
         if file is not None:
             stream = stack.enter_context(snapshot.open_file(file))
             barrier = stack.enter_context(snapshot.unlock(app, stream, key_files, seal_config, line))
-        result = run_verification(client, vault, barrier, concurrency, line)
+        consul = stack.enter_context(connect_to_consul(app, barrier, line.print_message))
+        result = run_verification(client, vault, barrier, concurrency, line, consul)
         findings = [] if accepted is None else acceptance.select_findings(ClusterStore(client).read_findings())
     differences = acceptance.select_differences(result.differences)
     facts, text = describe_result(result, with_snapshot=file is not None)
@@ -129,7 +131,12 @@ def connect_to_vault(app: App, source: str, line: ProgressLine) -> Iterator[Json
 
 
 def run_verification(
-    client: Client, vault: JsonApi, barrier: Barrier | None, concurrency: int, line: ProgressLine
+    client: Client,
+    vault: JsonApi,
+    barrier: Barrier | None,
+    concurrency: int,
+    line: ProgressLine,
+    consul: JsonApi | None = None,
 ) -> Result:
     """Compare a cluster with Vault, by way of the imported snapshot if there is one."""
     from holdfast.client.migration.verification import checks
@@ -139,7 +146,7 @@ def run_verification(
 
     if barrier is None:
         return checks.verify_live(client, vault, concurrency=concurrency, progress=show_progress)
-    return checks.verify_cutover(barrier, client, vault, concurrency=concurrency, progress=show_progress)
+    return checks.verify_cutover(barrier, client, vault, consul=consul, concurrency=concurrency, progress=show_progress)
 
 
 def describe_result(result: Result, *, with_snapshot: bool) -> tuple[dict[str, Any], str]:

@@ -1,4 +1,4 @@
-"""`holdfast migrate vault-snapshot`: imports a Raft snapshot of Vault or OpenBao."""
+"""`holdfast migrate vault-snapshot`: imports a snapshot of Vault or OpenBao."""
 
 from __future__ import annotations
 
@@ -28,9 +28,11 @@ TIMEOUT_S = 120.0
 
 EXIT_NOT_VERIFIED = 5
 
+_CONSUL_PATH = "holdfast.consul_path"
+
 
 def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options `key_files` and `seal_config`, which `unlock` takes."""
+    """Add the options `key_files` and `seal_config`, which `unlock` takes, and -consul-path, which it looks up."""
     key_files = click.option(
         "--unseal-key-file",
         "key_files",
@@ -45,7 +47,14 @@ def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
         metavar="FILE",
         help="For a Vault with auto-unseal: its configuration file, or a file with only the seal stanza.",
     )
-    return key_files(seal_config(command))
+    consul_path = click.option(
+        "--consul-path",
+        metavar="PATH",
+        expose_value=False,
+        callback=lambda context, _, path: context.meta.update({_CONSUL_PATH: path}),
+        help="For Consul storage: the path in Vault's storage stanza. Default: that of the only Vault in the file.",
+    )
+    return key_files(seal_config(consul_path(command)))
 
 
 @click.command("vault-snapshot", cls=Command, context_settings=SETTINGS)
@@ -76,11 +85,12 @@ def vault_snapshot(
     dry_run: bool,
     verify: bool,
 ) -> int:
-    """Import a Raft snapshot of Vault or OpenBao into a new cluster.
+    """Import a snapshot of Vault or OpenBao into a new cluster.
 
-    FILE is the output of `vault operator raft snapshot save`. The import includes what Vault's API does not return:
-    keys, CAs, tokens, leases and password hashes. It needs an empty cluster and its root token. HOLDFAST_* variables
-    and the global options select the cluster; VAULT_* variables do not.
+    FILE is the output of `vault operator raft snapshot save`, `consul snapshot save` or `consul kv export`. The import
+    includes what Vault's API does not return: keys, CAs, tokens, leases and password hashes. It needs an empty cluster
+    and its root token. HOLDFAST_* variables and the global options select the cluster; VAULT_* variables do not.
+    With Consul storage, -verify also needs CONSUL_HTTP_ADDR.
 
     The command prompts for Vault's unseal keys, in base64 or hexadecimal. Without a terminal, it reads them from
     standard input. The whole file is verified before anything is sent, and no plaintext is written to disk.
@@ -106,7 +116,7 @@ def vault_snapshot(
     if dry_run and verify:
         raise LocalError("specify either -dry-run or -verify.")
     check_prerequisites(key_files, seal_config)
-    from holdfast.client.cli.migrate import cutover, snapshot_output
+    from holdfast.client.cli.migrate import cutover, snapshot_output, sources
     from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.snapshot import importer
 
@@ -118,6 +128,7 @@ def vault_snapshot(
         plugins = {} if client is None else importer.check_cluster(client)  # before several people enter their keys
         vault = stack.enter_context(cutover.connect_to_vault(app, "", line)) if verify else None
         barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line))
+        consul = stack.enter_context(sources.connect_to_consul(app, barrier, line.print_message)) if verify else None
         report = importer.plan_import(barrier, line.print_message, plugins)
         if client is not None:
             importer.begin_import(client, barrier)
@@ -131,7 +142,7 @@ def vault_snapshot(
         code = snapshot_output.exit_code(replace(report, findings=acceptance.select_findings(report.findings)))
         if client is not None and vault is not None:
             try:
-                result = cutover.run_verification(client, vault, barrier, 2 * concurrency, line)
+                result = cutover.run_verification(client, vault, barrier, 2 * concurrency, line, consul)
             except HoldfastError as error:
                 line.end()
                 app.caution(
@@ -183,7 +194,8 @@ def unlock(
         fallback = None if config.type == "shamir" else vault_config
         return choose_seal(app, config, key_files, seal_config or fallback)
 
-    return importer.open_snapshot(stream, get_seal, line.print_message)
+    consul_path = click.get_current_context().meta.get(_CONSUL_PATH)
+    return importer.open_snapshot(stream, get_seal, line.print_message, consul_path=consul_path)
 
 
 def open_file(file: Path) -> IO[bytes]:

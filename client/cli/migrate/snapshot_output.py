@@ -38,12 +38,17 @@ def as_json(report: Report) -> dict[str, Any]:
     }
 
 
+def describe_origin(raft_index: int) -> str:
+    """Return the words that follow "Snapshot". Vault has a Raft index only with Raft storage."""
+    return f"at Raft index {raft_index:,}" if raft_index else "of Consul storage"
+
+
 def as_text(report: Report) -> str:
     """Format the report as a text summary."""
     rows = [(kind, f"{count:,}") for kind, count in sorted(report.imported.items())]
     records = ", ".join(f"{count:,} {state}" for state, count in report.records.items())
     parts = [
-        f"Snapshot at Raft index {report.raft_index:,}. Records: {records}.",
+        f"Snapshot {describe_origin(report.raft_index)}. Records: {records}.",
         table(("Kind", "To Import" if report.dry_run else "Imported"), rows) if rows else "",
         *(_format_section(title, report.select(severity)) for severity, title in _TITLES.items()),
         _conclude(report),

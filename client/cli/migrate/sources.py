@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import os
 import ssl
-from collections.abc import Callable
-from typing import Any
-from urllib.parse import urlsplit
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote, urlsplit
 
 from holdfast.client.cli.app import App
 from holdfast.client.config import checked_token, read_token_file
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.common.tls import client_context, requests_session
+from holdfast.proto.errors import HoldfastError
+
+if TYPE_CHECKING:
+    from holdfast.client.migration.snapshot.barrier import Barrier
 
 VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
 
@@ -32,10 +38,49 @@ def vault_api(app: App, address: str, on_progress: Callable[[str], None]) -> Jso
     headers = {"X-Vault-Token": checked_token(token), "X-Vault-Request": "true"}
     if namespace := getenv("NAMESPACE").strip("/"):
         headers["X-Vault-Namespace"] = f"{namespace}/"
-    tls = _tls(getenv("CACERT"), getenv("CLIENT_CERT"), getenv("CLIENT_KEY"))
+    tls = _tls("VAULT", getenv("CACERT"), getenv("CLIENT_CERT"), getenv("CLIENT_KEY"))
     if getenv("SKIP_VERIFY").lower() in ("1", "t", "true"):
         app.caution("TLS verification of the source is disabled: a man-in-the-middle can read its secrets.")
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    return JsonApi(address, headers, tls=tls, on_progress=on_progress)
+
+
+@contextmanager
+def connect_to_consul(
+    app: App, barrier: Barrier | None, on_progress: Callable[[str], None]
+) -> Iterator[JsonApi | None]:
+    """Yield a client for the Consul that a snapshot came from, or None for other storage. Raises LocalError."""
+    if barrier is None or (path := barrier.archive.consul_path) is None:
+        yield None
+        return
+    with _consul_api(app, on_progress) as api:
+        advice = "Check CONSUL_HTTP_ADDR and CONSUL_HTTP_TOKEN."
+        try:
+            status, _ = api.get(f"/v1/kv/{quote(path)}core/seal-config")
+        except HoldfastError as error:
+            raise LocalError(f"cannot read from Consul: {error.message.removesuffix('.')}. {advice}") from None
+        if status != 200:
+            raise LocalError(f"Consul at {api.address} has no Vault at {path!r}. {advice}")
+        yield api
+
+
+def _consul_api(app: App, on_progress: Callable[[str], None]) -> JsonApi:
+    def getenv(name: str) -> str:
+        return app.environment.get(f"CONSUL_{name}", "").strip()
+
+    if not (address := getenv("HTTP_ADDR")):
+        raise LocalError(
+            "the verification reads Vault's current records from Consul: set CONSUL_HTTP_ADDR and, if Consul has ACLs,"
+            " CONSUL_HTTP_TOKEN."
+        )
+    if "://" not in address:
+        address = f"http://{address}"
+    if getenv("HTTP_SSL").lower() in ("1", "t", "true"):
+        address = address.replace("http://", "https://", 1)
+    token_file = getenv("HTTP_TOKEN_FILE")
+    token = read_token_file(Path(token_file)) if token_file else getenv("HTTP_TOKEN")
+    headers = {"X-Consul-Token": checked_token(token)} if token else {}
+    tls = _tls("CONSUL", getenv("CACERT"), getenv("CLIENT_CERT"), getenv("CLIENT_KEY"))
     return JsonApi(address, headers, tls=tls, on_progress=on_progress)
 
 
@@ -75,14 +120,14 @@ def azure_client(address: str) -> Any:
     )
 
 
-def _tls(ca_file: str, certificate: str, key: str) -> ssl.SSLContext:
+def _tls(prefix: str, ca_file: str, certificate: str, key: str) -> ssl.SSLContext:
     try:
         context = client_context(cafile=ca_file or None)
         if certificate:
             context.load_cert_chain(certificate, key or None)
     except (OSError, ssl.SSLError) as problem:
         raise LocalError(
-            f"cannot read VAULT_CACERT, VAULT_CLIENT_CERT or VAULT_CLIENT_KEY as a PEM file: {problem}.",
+            f"cannot read {prefix}_CACERT, {prefix}_CLIENT_CERT or {prefix}_CLIENT_KEY as a PEM file: {problem}.",
             field="source",
         ) from None
     return context

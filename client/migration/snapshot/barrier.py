@@ -14,7 +14,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from holdfast.client.migration.snapshot.archive import Archive
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.protobuf import Message
-from holdfast.client.migration.snapshot.seals import DecryptionFailed, Seal, ShamirSeal
+from holdfast.client.migration.snapshot.raft_file import RaftFile
+from holdfast.client.migration.snapshot.seals import WRONG_KEYS, DecryptionFailed, Seal, ShamirSeal
 
 _STORED_KEYS, _KEYRING = "core/hsm/barrier-unseal-keys", "core/keyring"
 
@@ -43,21 +44,20 @@ _HEADER_BYTES, _NONCE_END, _TAG_BYTES = 5, 17, 16
 
 
 class Barrier:
-    """Decrypts the records of an authenticated snapshot."""
+    """Decrypts the records of a snapshot."""
 
     def __init__(self, archive: Archive, seal: Seal) -> None:
-        """Decrypt the keyring and authenticate the snapshot, or raise SnapshotError."""
+        """Decrypt the keyring and authenticate a snapshot that Vault wrote, or raise SnapshotError."""
         self.archive = archive
-        if isinstance(seal, ShamirSeal) and archive.find(_STORED_KEYS) is None:
-            seal.decrypt(archive.sealed_sums)  # so that wrong keys are not reported as an altered file
+        sealed_file = archive.sealed_file
+        has_stored_keys = archive.find(_STORED_KEYS) is not None
+        if isinstance(seal, ShamirSeal) and not has_stored_keys:
+            if sealed_file is not None:
+                seal.decrypt(sealed_file.sealed_sums)  # so that wrong keys are not reported as an altered file
             root_key = seal.cipher  # unseal keys from before Vault 1.3 are shares of the root key itself
         else:
             root_key = _parse_root_key(seal.decrypt(self._read_required(_STORED_KEYS)))
-        try:
-            authentic = archive.matches(seal.decrypt(archive.sealed_sums))
-        except DecryptionFailed:
-            authentic = False
-        if not authentic:
+        if sealed_file is not None and not _is_authentic(sealed_file, seal):
             raise SnapshotError("the snapshot was altered after Vault wrote it: its sealed checksums do not match.")
         envelope = self._read_required(_KEYRING)
         try:
@@ -67,6 +67,8 @@ class Barrier:
         except DECODING_ERRORS:
             if _is_seal_wrapped(envelope):
                 raise _seal_wrap_error() from None
+            if sealed_file is None and not has_stored_keys:
+                raise DecryptionFailed(WRONG_KEYS) from None
             raise SnapshotError("the snapshot's keyring has an unknown format.") from None
 
     def decrypt(self, position: int) -> bytes:
@@ -99,6 +101,13 @@ class Barrier:
         if position is None:
             raise SnapshotError(f"the snapshot is incomplete or was altered: it has no {name}.")
         return self.archive.value(position)
+
+
+def _is_authentic(file: RaftFile, seal: Seal) -> bool:
+    try:
+        return file.matches(seal.decrypt(file.sealed_sums))
+    except DecryptionFailed:
+        return False
 
 
 def _parse_root_key(stored_keys: bytes) -> AESGCM:

@@ -34,13 +34,14 @@ def open_snapshot(
     get_seal: Callable[[SealConfig], Seal],
     progress: Progress = lambda _: None,
     limits: Limits | None = None,
+    consul_path: str | None = None,
 ) -> Iterator[Barrier]:
     """Read and authenticate a snapshot. Raises SnapshotError."""
 
     def show(phase: str, done: int, total: int) -> None:
         progress(f"{phase}: {100 * done // total}%")
 
-    with Archive(file, limits or Limits(), partial(show, "Reading the snapshot")) as archive:
+    with Archive(file, limits or Limits(), partial(show, "Reading the snapshot"), consul_path) as archive:
         barrier = Barrier(archive, get_seal(SealConfig.read(archive)))
         barrier.verify(partial(show, "Verifying the records"))
         yield barrier

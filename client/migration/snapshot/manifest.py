@@ -58,7 +58,8 @@ class Manifest:
         except DECODING_ERRORS:  # only a rollback to a new Vault is then possible
             cluster_id = ""
         archive = barrier.archive
-        source = {"source_cluster_id": cluster_id, "source_index": archive.raft_index, "source_time": archive.created}
+        created = archive.created or _find_last_login(Records.open(barrier))
+        source = {"source_cluster_id": cluster_id, "source_index": archive.raft_index, "source_time": created}
         pages, size = [dict[str, str]()], 0
         for path, detail in self._objects.items():
             if size > BATCH_BYTES_MAX // 4 or len(pages[-1]) == _PAGE_OBJECTS_MAX:
@@ -183,3 +184,10 @@ def _common_folder(one: str, other: str) -> str:
             break
         common += f"{first}/"
     return common
+
+
+def _find_last_login(records: Records) -> int:
+    """Return when the newest token was created. An export has no time of its own, but is at least that recent."""
+    tokens = records.under("sys/token/id/")
+    times = (tokens.peek_field(name, "creation_time") for name in tokens.names())
+    return max((time for time in times if isinstance(time, int)), default=0)

@@ -55,6 +55,9 @@ def run_translators(
     plugins: those that the cluster already has.
     """
     report = Report(send is None, barrier.archive.digest, barrier.archive.raft_index)
+    if (consul_path := barrier.archive.consul_path) is not None:
+        reason = "Vault does not authenticate Consul's files, so only a verification can detect a removed record"
+        report.add(Severity.NOTE, "Consul storage", consul_path, reason)
     records = Records.open(barrier)
     pool = ThreadPoolExecutor(concurrency, "import")
     sender = _Sender(send or (lambda _: ()), report, pool, 2 * concurrency if send else 0, progress)

@@ -16,6 +16,11 @@ from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, SnapshotE
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.unseal_keys import KEY_BYTES
 
+WRONG_KEYS = (
+    "the unseal keys do not decrypt this snapshot. Use the keys that were valid when the snapshot was"
+    " taken, and check each for typing errors. Recovery keys cannot decrypt a snapshot."
+)
+
 
 class DecryptionFailed(SnapshotError):
     """The seal's key does not decrypt a value, or the value was altered."""
@@ -72,10 +77,7 @@ class ShamirSeal:
             sealed = Message(blob).blob(1)
             return self.cipher.decrypt(sealed[:12], sealed[12:], None)
         except (InvalidTag, ValueError):
-            raise DecryptionFailed(
-                "the unseal keys do not decrypt this snapshot. Use the keys that were valid when the snapshot was"
-                " taken, and check each for typing errors. Recovery keys cannot decrypt a snapshot."
-            ) from None
+            raise DecryptionFailed(WRONG_KEYS) from None
 
 
 def combine_shares(shares: Sequence[bytes]) -> bytes:

@@ -37,10 +37,16 @@ def verify_snapshot(
 
 
 def verify_cutover(
-    barrier: Barrier, client: Client, vault: JsonApi, *, concurrency: int = 8, progress: Progress = lambda _: None
+    barrier: Barrier,
+    client: Client,
+    vault: JsonApi,
+    *,
+    consul: JsonApi | None = None,
+    concurrency: int = 8,
+    progress: Progress = lambda _: None,
 ) -> Result:
     """Like `verify_snapshot`, and check that the running Vault has not changed and responds as the cluster does."""
-    return _verify(barrier, ClusterStore(client), VaultStore(vault), concurrency, progress)
+    return _verify(barrier, ClusterStore(client), VaultStore(vault, consul), concurrency, progress)
 
 
 def _verify(
@@ -62,7 +68,8 @@ def _verify(
     result = recorder.result
     if vault is None:
         return result
-    with vault.take_snapshot() as current:  # before the reads below, because Vault rewrites old roles as it reads them
+    # Before the reads below, because Vault rewrites old roles as it reads them.
+    with vault.take_snapshot(barrier.archive.consul_path) as current:
         result.differences += changes.find_changes(barrier, source, tokens, current)
     done = result.compared.total()
     result.merge(_compare_live(cluster, vault, comparison.samples, concurrency, lambda count: progress(done + count)))

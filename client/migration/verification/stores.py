@@ -36,9 +36,10 @@ class Store(Hashable, Protocol):
 
 
 class VaultStore:
-    """Implements Store with Vault's HTTP API."""
+    """Implements Store with Vault's HTTP API. consul: the API of its storage, if that is Consul."""
 
-    def __init__(self, api: JsonApi) -> None:
+    def __init__(self, api: JsonApi, consul: JsonApi | None = None) -> None:
+        self._consul = consul
         self._api = api
 
     def read(self, path: str, **parameters: object) -> Data | None:
@@ -64,11 +65,12 @@ class VaultStore:
         """Yield the key and data of each object under a path, except those that were deleted since the listing."""
         return ((name, data) for name in self.list_keys(path) if (data := self.read(f"{path}/{name}")))
 
-    def take_snapshot(self) -> Archive:
-        """Return a new Raft snapshot, whose records stay encrypted."""
-        return self._api.download(
-            "/v1/sys/storage/raft/snapshot", lambda file: Archive(file, Limits(), lambda *_: None)
-        )
+    def take_snapshot(self, consul_path: str | None = None) -> Archive:
+        """Return a new snapshot, whose records stay encrypted."""
+        read = partial(Archive, limits=Limits(), progress=lambda *_: None, consul_path=consul_path)
+        if self._consul is None or consul_path is None:
+            return self._api.download("/v1/sys/storage/raft/snapshot", read)
+        return self._consul.download(f"/v1/kv/{quote(consul_path)}?recurse&consistent", read)
 
     def is_holdfast(self) -> bool:
         """Return whether the address leads to Holdfast, as it does after a load balancer was switched."""

@@ -11,9 +11,9 @@ from support.gf256_reference import evaluate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.benchmarks.vault_snapshot.writer import encode_message, encode_varint, pack_archive
-from holdfast.client.migration.snapshot.archive import _split_records
 from holdfast.client.migration.snapshot.errors import MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.protobuf import Message
+from holdfast.client.migration.snapshot.raft_file import _split_records
 from holdfast.client.migration.snapshot.records import decompress
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.seals import combine_shares
