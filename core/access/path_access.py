@@ -300,7 +300,7 @@ class _Holders:
         path = self._prefix + self._access.path
         if not acl.depends_on_subject(path):
             return None
-        for render in (_render_to_match, _render_across_segments) if acl.vault_mode else (_render_to_match,):
+        for render in (_render_to_match, _render_across_segments) if acl.is_loose else (_render_to_match,):
             rendered = await self._services.policies.render(acl, partial(_render_all, render, acl, path))
             if verdict := await self._run(Evaluation(self._services.policies, rendered, None, self._prefix)):
                 break

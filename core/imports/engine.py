@@ -20,6 +20,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
+    Boolean,
     FeatureLevel,
     HandlerContext,
     Integer,
@@ -42,6 +43,10 @@ from holdfast.storage.transaction import Transaction
 
 _SHA256 = re.compile(r"[0-9a-f]{64}")
 _DIGEST = {"digest": Text("SHA-256 digest of the snapshot, in lowercase hexadecimal.", required=True)}
+_BEGIN = {
+    **_DIGEST,
+    "strict_policies": Boolean("Keep the stricter rules for lists and templates, because the source is OpenBao."),
+}
 _FINISH = {
     **_DIGEST,
     "withheld": Integer("Number of objects that were left out or disabled to preserve a restriction.", default=0),
@@ -67,7 +72,7 @@ class ImportEngine:
     def paths(self) -> Sequence[PathSpec]:
         """Return the paths. They receive the whole storage tree, because `begin` checks that the cluster is empty."""
         changes = {
-            "begin": OperationSpec(self._begin, "Begin an import, or resume the import of the same snapshot.", _DIGEST),
+            "begin": OperationSpec(self._begin, "Begin an import, or resume the import of the same snapshot.", _BEGIN),
             "finish": OperationSpec(self._finish, "Mark the import as complete, and serve its data.", _FINISH),
             "activate": OperationSpec(
                 self._activate, "Allow changes to external systems, and close the import paths permanently."
@@ -100,7 +105,9 @@ class ImportEngine:
             dropping = (await mount_table(txn, ROOT)).dropping
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable({}, dropping).encode())  # removes the unused secret/
             if compatibility.knows_vault_mode(await txn.feature_level()):
-                store_vault_mode(txn, enabled=True)
+                if strict := bool(ctx.data["strict_policies"]):
+                    (await txn.feature_level()).require(FeatureLevel.V0_5, "importing OpenBao's policies")
+                store_vault_mode(txn, enabled=True, strict_policies=strict)
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)
         if state.phase is not Phase.IMPORTING:

@@ -11,6 +11,7 @@ from functools import cached_property
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.request import Request
 from holdfast.proto.errors import InvalidArgument, NamespaceLocked
 from holdfast.storage.decoding import FORMAT, decode_record
 from holdfast.storage.paths import check_name
@@ -35,6 +36,8 @@ NAME_BYTES_MAX = 64
 PATH_BYTES_MAX = DEPTH_MAX * (NAME_BYTES_MAX + 1)
 
 _ONLY_ROOT = (ROOT,)
+
+_SELF_PATHS = frozenset(("auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self"))
 
 
 class Namespace(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -108,6 +111,15 @@ class Namespaces:
         """Return the namespace named by a token's suffix, or the root if the suffix is unknown."""
         path = self.paths_by_id.get(token.rpartition(".")[2])
         return ROOT if path is None else self.scope(path) or ROOT
+
+    def locate_request(self, request: Request) -> NamespacePath:
+        """Like `locate`, but a token that addresses itself from an ancestor namespace is served in its own."""
+        place = self.locate(request.namespace, request.path)
+        if place.path in _SELF_PATHS and not place.missing:
+            own = self.scope_of_token(request.token)
+            if place.scope.contains(own):
+                return NamespacePath(own, place.path)
+        return place
 
     def locate(self, namespace: str, path: str) -> NamespacePath:
         """Resolve a request's namespace: the named one, extended by any child namespaces at the start of the path.

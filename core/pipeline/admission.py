@@ -129,7 +129,7 @@ class Admission:
         request, vault_mode = call.request, await is_vault_mode(txn)
         await call.trail.prepare(txn, vault_mode=vault_mode)
         namespaces = await stored_namespaces(txn)
-        place = call.trail.namespace_path = namespaces.locate(request.namespace, request.path)
+        place = call.trail.namespace_path = namespaces.locate_request(request)
         found = await self._find(call, txn, place, request.operation, vault_mode=vault_mode)
         if vault_mode:
             await call.trail.note_route(txn, found)

@@ -176,7 +176,8 @@ class Acl:
 
     weight: the worst-case cost of evaluating one path, in pattern segments. Patterns without a `+` are nearly free.
     unfilled: the templated rules that are not rendered, or whose grant is void because of an unsafe value.
-    vault_mode: lists have Vault's precedence, and a template's value may contain "/".
+    vault_mode: routes require the same capabilities as in Vault.
+    is_loose: lists have Vault's precedence, and a template's value may contain "/".
     """
 
     __slots__ = (
@@ -185,6 +186,7 @@ class Acl:
         "_parts",
         "_template_prefixes",
         "_templated",
+        "is_loose",
         "unfilled",
         "vault_mode",
         "weight",
@@ -198,13 +200,15 @@ class Acl:
         self._template_prefixes = tuple(_LITERAL_END.split(source.rule.pattern, 1)[0] for source in self._templated)
         self._ceiling: Acl | None = None
         self.vault_mode = False
+        self.is_loose = False
         self.weight = sum(part.weight for part in self._parts)
 
     @classmethod
-    def union(cls, acls: Sequence[Acl], *, vault_mode: bool = False) -> Acl:
-        """Combine compiled policies whose templates are not rendered."""
+    def union(cls, acls: Sequence[Acl], *, vault_mode: bool = False, strict: bool = False) -> Acl:
+        """Combine compiled policies whose templates are not rendered. strict: see `Setting.strict_policies`."""
         union = cls({})
         union.vault_mode = vault_mode
+        union.is_loose = vault_mode and not strict
         union._parts = tuple(part for acl in acls for part in acl._parts)  # noqa: SLF001
         union._templated = union.unfilled = tuple(source for acl in acls for source in acl.unfilled)
         union._template_prefixes = tuple(prefix for acl in acls for prefix in acl._template_prefixes)  # noqa: SLF001
@@ -224,7 +228,7 @@ class Acl:
         return tuple(
             None
             if outside and prefix.startswith(outside)
-            else source.rule.template.render(subject, slashes=self.vault_mode)
+            else source.rule.template.render(subject, slashes=self.is_loose)
             for source, prefix in zip(self._templated, self._template_prefixes, strict=True)
             if source.rule.template
         )
@@ -303,7 +307,7 @@ class Acl:
         preferred: Mapping[str, MergedRules] = {}
         if operation is Operation.LIST and path.endswith("/"):
             without_slash = self._wildcard_matches(path.removesuffix("/"))
-            if self.vault_mode:  # any match of `a/b` decides the list of `a/b/`, so `a/*` overrides `a/b/*`
+            if self.is_loose:  # any match of `a/b` decides the list of `a/b/`, so `a/*` overrides `a/b/*`
                 preferred = without_slash
                 matches |= without_slash
             else:  # `a/+` matches `a/b`, so it also applies to listing `a/b/` if it has list or deny

@@ -60,6 +60,7 @@ from holdfast.core.policy.store import (
 from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
+from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
 
@@ -392,7 +393,7 @@ class _CapabilityQueries:
         self, view: StorageView, scope: Scope, names: Sequence[str], holder: _PolicyHolder | None
     ) -> Acl:
         stored = await self._policies.acl(_tree(view), scope if holder is None else holder.scope, names)
-        acl = Acl.union([stored], vault_mode=True)
+        acl = Acl.union([stored], vault_mode=True, strict=(await read_setting(_tree(view))).strict_policies)
         if holder is None or holder.identity is None:
             return acl
         return await self._policies.render(acl, partial(acl.fill, holder.identity.subject))

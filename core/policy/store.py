@@ -25,7 +25,7 @@ from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_p
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.bad_records import UndecodableRecord
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -156,7 +156,8 @@ class StoredPolicies:
             if len(acls) % _POLICIES_PER_ITERATION_MAX == 0:
                 await asyncio.sleep(0)
         blocking = [acl for acl in acls if isinstance(acl, _Blocking)]
-        return Acl.union(blocking or acls, vault_mode=await is_vault_mode(txn))
+        mode = await read_setting(txn)
+        return Acl.union(blocking or acls, vault_mode=mode.enabled, strict=mode.strict_policies)
 
     async def render(self, acl: Acl, patterns: Callable[[], Filled]) -> Acl:
         """Add an ACL's rendered templates without caching the result, in a thread if there are many."""

@@ -99,7 +99,7 @@ class RateLimiter:
         if not namespaces.by_path:
             return True
         try:
-            scopes = {(scope := namespaces.locate(each.namespace, each.path).scope).id: scope for each in requests}
+            scopes = {(scope := namespaces.locate_request(each).scope).id: scope for each in requests}
         except InvalidArgument:
             return False
         for scope in scopes.values():
@@ -141,7 +141,7 @@ class RateLimiter:
     ) -> list[AppliedQuota]:
         """Return the rate limits that apply to a request, at most one for each namespace."""
         namespaces = await stored_namespaces(txn)
-        place = namespaces.locate(request.namespace, request.path)
+        place = namespaces.locate_request(request)
         if place.path.startswith(_NEVER_LIMITED):
             return []
         if (await txn.parsed(_ROOT_RULES, _compiled)).absolute_exempt.deciding(place.scope.path + place.path):

@@ -20,13 +20,17 @@ from holdfast.core.plugin import (
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.core.vault_mode.changes import CHANGES
 from holdfast.core.vault_mode.preview import policy_impacts
-from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.core.vault_mode.state import Setting, read_setting, store_vault_mode
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
 _HELP = "Vault mode, in which Holdfast follows Vault where release 0.3.0 behaved differently."
+_POLICY_SUBJECTS = ("lists", "templates")
 _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),
+    "strict_policies": Boolean(
+        "Keep the stricter rules for lists and templates in Vault mode, as OpenBao does. Unchanged if omitted."
+    ),
     "dry_run": Boolean("Only report what would change, including the policies whose access would widen or narrow."),
 }
 
@@ -44,33 +48,50 @@ def vault_mode_mount(services: Services) -> SystemMount:
 
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    return Response(data={"enabled": ctx.vault_mode})
+    assert isinstance(view, Transaction)
+    return Response(data=_describe(await read_setting(view)))
+
+
+def _describe(setting: Setting) -> dict[str, bool]:
+    return {"enabled": setting.enabled} | ({"strict_policies": True} if setting.strict_policies else {})
+
+
+def _follows_vault(setting: Setting, subject: str) -> bool:
+    return setting.loosens_policies if subject in _POLICY_SUBJECTS else setting.enabled
 
 
 async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> Response:
     assert isinstance(view, Transaction)
     if ROOT_POLICY not in ctx.caller.token_policies:
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
-    wanted = ctx.data["enabled"]
-    if wanted == ctx.vault_mode:
-        return Response(data={"enabled": wanted, "changes": []})
+    current = await read_setting(view)
+    strict = ctx.data["strict_policies"]
+    wanted = Setting(enabled=ctx.data["enabled"], strict_policies=current.strict_policies if strict is None else strict)
+    if wanted == current:
+        return Response(data={**_describe(wanted), "changes": []})
     (await view.feature_level()).require(FeatureLevel.V0_4, "Vault mode")
+    if wanted.strict_policies:
+        (await view.feature_level()).require(FeatureLevel.V0_5, "strict_policies")
+    before = partial(_follows_vault, current)
+    after = partial(_follows_vault, wanted)
     changes = [
-        {"subject": subject, "before": off if wanted else on, "after": on if wanted else off}
+        {"subject": subject, "before": on if before(subject) else off, "after": on if after(subject) else off}
         for subject, off, on in CHANGES
+        if before(subject) != after(subject)
     ]
     if not ctx.data["dry_run"]:
-        store_vault_mode(view, enabled=wanted)
-        return Response(data={"enabled": wanted, "changes": changes})
+        store_vault_mode(view, enabled=wanted.enabled, strict_policies=wanted.strict_policies)
+        return Response(data={**_describe(wanted), "changes": changes})
     policies = [
         {
             "namespace": scope.path,
             "policy": impact.policy,
             "subject": impact.subject,
-            "access": "widens" if impact.widens == wanted else "narrows",
+            "access": "widens" if impact.widens == after(impact.subject) else "narrows",
             "example": impact.example,
             "with_policy": impact.with_policy,
         }
         for scope, impact in await view.unchecked(policy_impacts(services, view))
+        if before(impact.subject) != after(impact.subject)
     ]
-    return Response(data={"enabled": ctx.vault_mode, "changes": changes, "policies": policies})
+    return Response(data={**_describe(current), "changes": changes, "policies": policies})

@@ -13,9 +13,23 @@ from holdfast.storage.transaction import Transaction
 SETTING_PATH = ROOT.shared("vault-mode")
 
 
-class _Setting(msgspec.Struct, frozen=True, kw_only=True):
+class Setting(msgspec.Struct, frozen=True, kw_only=True):
+    """The stored record."""
+
     enabled: bool
+    strict_policies: bool = False
+    """Lists and templates keep the rules of the mode being off, which are OpenBao's too. Needs feature level 4."""
     format: int = FORMAT
+
+    @property
+    def loosens_policies(self) -> bool:
+        """Whether lists and templates follow Vault's rules."""
+        return self.enabled and not self.strict_policies
+
+
+def read_setting(txn: Transaction) -> Awaitable[Setting]:
+    """Read the whole record. Raises BadRecord."""
+    return txn.parsed(SETTING_PATH, _decode)
 
 
 def is_vault_mode(txn: Transaction) -> Awaitable[bool]:
@@ -25,10 +39,13 @@ def is_vault_mode(txn: Transaction) -> Awaitable[bool]:
 
 def decode_vault_mode(record: bytes | None) -> bool:
     """Decode the record; without one, the mode is off. Raises BadRecord."""
-    setting = decode_record(record, _Setting, "the setting of Vault mode")
-    return setting is not None and setting.enabled
+    return _decode(record).enabled
 
 
-def store_vault_mode(txn: Transaction, *, enabled: bool) -> None:
+def _decode(record: bytes | None) -> Setting:
+    return decode_record(record, Setting, "the setting of Vault mode") or Setting(enabled=False)
+
+
+def store_vault_mode(txn: Transaction, *, enabled: bool, strict_policies: bool = False) -> None:
     """Write the setting. Enabling it needs feature level 3, because earlier releases would ignore it."""
-    txn.put(SETTING_PATH, msgspec.msgpack.encode(_Setting(enabled=enabled)))
+    txn.put(SETTING_PATH, msgspec.msgpack.encode(Setting(enabled=enabled, strict_policies=strict_policies)))

@@ -156,6 +156,9 @@ class Gate:
             return let_in()
         if who is None or not self.lives(who):
             raise Unauthenticated("no token")
+        is_about_self = below in ("auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self")
+        if is_about_self and not missing and who.space.path.startswith(space.path):
+            space = who.space
         try:
             return self._ask(who, space, operation, below, data, missing=missing)
         finally:

@@ -18,7 +18,7 @@ from holdfast.client.migration.accepted import difference_id, make_id
 from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.migration.replay.dry_run import Decision, Question, decide
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
-from holdfast.client.migration.snapshot.layout import Namespace
+from holdfast.client.migration.snapshot.layout import Namespace, rejects_slashes_in_templates
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.verification.capabilities import describe_lost_grant, read_attributes
 from holdfast.client.migration.verification.stored import read_identities
@@ -50,13 +50,14 @@ class Entity(NamedTuple):
 
 def check_templates(client: Client, namespaces: Sequence[Namespace], counts: Counter[str]) -> Iterator[Finding]:
     """Yield the rules that would not apply to an entity as they do in Vault. This writes policies to the node."""
+    is_strict = any(rejects_slashes_in_templates(namespace.records) for namespace in namespaces)
     for namespace in namespaces:
         rules = _read_rules(namespace.records)
         probes = {rule: f"rehearsal-probe-{make_id(repr(rule))}" for rule in rules}
         counts["templates"] += len(rules)
         cases, asked = itertools.tee(_find_cases(client, namespace, probes, counts))
         for (rule, entity, _), decision in zip(cases, decide(client, (case[2] for case in asked)), strict=True):
-            if _differs(rule, decision):
+            if _differs(rule, decision) and not (is_strict and _grants_through_slash(rule, entity)):
                 yield from (_describe(namespace, policy, rule, entity, decision) for policy in rules[rule])
 
 
@@ -93,6 +94,10 @@ def _write_probe(client: Client, path: str, name: str, pattern: str, *, denies: 
     text = json.dumps({"path": {key: {"capabilities": [capability]} for key, capability in rules.items()}})
     with suppress(InvalidArgument):  # the node then stores a deny rule, as it did for the original
         client.logical.write(path, {"name": name, "policy": text})
+
+
+def _grants_through_slash(rule: Rule, entity: Entity) -> bool:
+    return not rule.denies and any("/" in entity.attributes[name] for name in _DIRECTIVE.findall(rule.pattern))
 
 
 def _differs(rule: Rule, decision: Decision) -> bool:

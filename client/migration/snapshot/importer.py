@@ -11,7 +11,9 @@ from typing import IO, TYPE_CHECKING
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import SnapshotError
+from holdfast.client.migration.snapshot.layout import is_openbao
 from holdfast.client.migration.snapshot.manifest import Manifest
+from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import run_translators
 from holdfast.client.migration.snapshot.scope import Step
@@ -82,7 +84,8 @@ def check_cluster(client: Client) -> Catalog:
 
 def begin_import(client: Client, barrier: Barrier) -> None:
     """Stop an empty cluster from serving requests, or resume an interrupted import of the same snapshot."""
-    client.logical.write("sys/import/begin", {"digest": barrier.archive.digest})
+    rules = {"strict_policies": True} if is_openbao(Records.open(barrier)) else {}
+    client.logical.write("sys/import/begin", {"digest": barrier.archive.digest, **rules})
 
 
 def run_import(

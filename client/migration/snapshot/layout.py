@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
@@ -81,6 +82,17 @@ def read_namespaces(root: Records) -> list[Namespace]:
             records = root.under(f"namespaces/{uuid}/")
             namespaces.append(Namespace(path, entry["id"], entry, records, tuple(_read_mounts(records, entry["id"]))))
     return namespaces
+
+
+def is_openbao(root: Records) -> bool:
+    """Return whether the source has records that only OpenBao writes. Its release 2.0 has none."""
+    return "core/root-key" in root or any(root.names("core/mounts/"))
+
+
+def rejects_slashes_in_templates(root: Records) -> bool:
+    """Return whether the source is known to grant nothing for a template's value with a "/": OpenBao 2.6 or later."""
+    versions = (tuple(map(int, re.findall("[0-9]{1,9}", name))) for name in root.names("core/versions/"))
+    return is_openbao(root) and any(version >= (2, 6) for version in versions)
 
 
 def _read_mounts(records: Records, namespace_id: str) -> Iterator[Mount]:

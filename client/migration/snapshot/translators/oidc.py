@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from holdfast.client.migration import rules
+from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields, parse_time
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
@@ -77,6 +78,9 @@ def _key(scope: Scope, fields: Fields) -> None:
 
 
 def _client(fields: Fields) -> None:
+    # OpenBao selects the flows. Its `client_credentials`, if set, is reported like any other unknown field.
+    if not fields.take("authorization_code", True):
+        raise Unsupported("it disables the authorization code flow, which is Holdfast's only flow")
     fields.copy("client_id", "client_secret").ignore("name", "namespace_id")
     fields.parameters["client_type"] = ("confidential", "public")[fields.take("type", 0)]
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS, Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
+from holdfast.client.migration.snapshot.layout import is_openbao
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _BUILT_IN = ("response-wrapping", "control-group")
@@ -17,6 +18,8 @@ def translate(scope: Scope) -> Iterator[Step]:
     records = scope.records
     if any(records.names("sys/policy-egp/")):
         raise Unsupported("Holdfast cannot enforce Sentinel endpoint policies: replace them with ACL policies in Vault")
+    if not scope.namespace.path and is_openbao(records):
+        scope.note("Vault mode", "strict_policies", "the source is OpenBao, so lists and templates keep its rules")
     records.ignore(*(f"sys/policy/{name}" for name in _BUILT_IN))
     for name in records.names("sys/policy/"):
         if name not in _BUILT_IN:

@@ -20,6 +20,7 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
+    HoldfastError,
     InvalidArgument,
     NamespaceLocked,
     NotFound,
@@ -110,6 +111,31 @@ async def test_policy_names_are_scoped_to_namespace() -> None:
         with pytest.raises(PermissionDenied):
             await node.ask("update", "kv/data/x", {"data": {}}, namespace="a", token=tokens["a"])
         assert await node.ask("read", "kv/data/x", namespace="a", token=tokens["a"])
+
+
+async def test_token_self_operations_default_to_the_tokens_namespace() -> None:
+    node = await made("a", "a/b", "c")
+    auth = await token_in(node, "a/b", ttl="1h")
+    token = auth["client_token"]
+    for namespace in ("", "", "a"):
+        shown = await node.ask("read", "auth/token/lookup-self", namespace=namespace, token=token)
+        assert shown["accessor"] == auth["accessor"]
+        await node.ask("update", "auth/token/renew-self", namespace=namespace, token=token)
+    for path in ("c/auth/token/lookup-self", "missing/auth/token/lookup-self", "sys/mounts"):
+        with pytest.raises(PermissionDenied):
+            await node.ask("read", path, token=token)
+    await node.ask("update", "auth/token/revoke-self", token=token)
+    with pytest.raises(Unauthenticated):
+        await node.ask("read", "auth/token/lookup-self", token=token)
+
+
+async def test_token_self_operations_count_against_the_quota_of_the_tokens_namespace() -> None:
+    node = await made("a")
+    token = (await token_in(node, "a"))["client_token"]
+    await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"}, namespace="a")
+    await node.ask("read", "auth/token/lookup-self", token=token)
+    with pytest.raises(HoldfastError, match="rate limit"):
+        await node.ask("read", "auth/token/lookup-self", token=token)
 
 
 async def test_token_self_operations_work_from_descendant_namespaces() -> None:
@@ -357,6 +383,7 @@ async def test_locked_namespace_and_descendants_serve_only_unlock() -> None:
         ("a", "kv/data/x", node.token),
         ("a/b", "kv/data/x", node.token),
         ("a", "auth/token/lookup-self", token),
+        ("", "auth/token/lookup-self", token),
         ("", "a/sys/mounts", node.token),
     ):
         with pytest.raises(NamespaceLocked):
