@@ -14,8 +14,15 @@ _OBJECT = re.compile(r'\{\s*"')
 _CRI = re.compile(r"\d{4}-\d\d-\d\dT\S+ (stdout|stderr) ([PF]) ")
 _SERVER_LOG = re.compile(r"\[(?:TRACE|DEBUG|INFO|WARN|ERROR)\] ")
 
-_ENVELOPE_KEYS = ("log", "message", "MESSAGE", "_raw")
-"""Where Docker, log shippers, journald and Splunk put the original line in their own JSON."""
+_BANNER = re.compile(
+    r"(?:^|[:|] )\s*(?:==> (?:Vault|OpenBao) |(?:Administrative Namespace|Api Address|Cgo|Cluster Address"
+    r"|Environment Variables|Go Version|HA Storage|Listener \d+|Log Level|Mlock|Recovery Mode|Seal Type|Storage|Version"
+    r"|Version Sha|(?:AWS KMS|Azure|GCP KMS|Transit) [A-Za-z ]{1,20}):(?:\s|$))"
+)
+
+_LINE_KEYS = ("log", "message", "MESSAGE", "_raw", "line", "textPayload")
+"""Where log shippers put the original line. Only there does a text without an entry count as a line of Vault."""
+_ENVELOPE_DEPTH_MAX = 8
 
 _NO_ENTRY = "it is not an audit entry in JSON on one line"
 
@@ -65,14 +72,45 @@ class _Fragments:
 
 def _unwrap(envelope: dict[str, Any], fragments: _Fragments) -> Iterator[dict[str, Any] | Problem]:
     """Yield the entries inside an object that is not one itself."""
-    inner = next((envelope[key] for key in _ENVELOPE_KEYS if key in envelope), envelope)
-    if isinstance(inner, str):
-        if envelope.get("stream") in ("stdout", "stderr") and envelope.keys() <= {"log", "stream", "time", "attrs"}:
-            inner = fragments.join(envelope["stream"], inner, is_last=inner.endswith(("\n", "\r")))
-        found = list(_parse(inner))
-    else:
-        found = [inner if isinstance(inner, dict) else Problem(_NO_ENTRY)]
-    yield from (_as_entry(one) for one in found if isinstance(one, Problem) or "@level" not in one)
+    part = envelope.get("log")
+    is_docker = envelope.get("stream") in ("stdout", "stderr") and envelope.keys() <= {"log", "stream", "time", "attrs"}
+    if is_docker and isinstance(part, str):
+        envelope = {"log": fragments.join(envelope["stream"], part, is_last=part.endswith(("\n", "\r")))}
+    found = _search(envelope, _ENVELOPE_DEPTH_MAX)
+    yield from [Problem(_NO_ENTRY)] if found is None else found
+
+
+def _search(value: object, depth: int, *, is_line: bool = False) -> list[dict[str, Any] | Problem] | None:
+    """Return the entries and problems in a part of an envelope: none for a server log, and None for other data."""
+    if depth == 0:
+        return None
+    if isinstance(value, dict):
+        return _search_object(value, depth)
+    if isinstance(value, list):
+        results = [found for item in value if (found := _search(item, depth - 1)) is not None]
+        return [one for found in results for one in found] if results else None
+    if not isinstance(value, str) or not (is_line or '"request' in value or _SERVER_LOG.search(value, 0, 256)):
+        return None
+    contents: list[dict[str, Any] | Problem] = []
+    for parsed in _parse(value):
+        found = [parsed] if isinstance(parsed, Problem) or "request" in parsed else _search(parsed, depth - 1)
+        contents += [Problem(_NO_ENTRY)] if found is None else found
+    return contents
+
+
+def _search_object(fields: dict[str, Any], depth: int) -> list[dict[str, Any] | Problem] | None:
+    if "request" in fields and "type" in fields:
+        return [fields]
+    if "@level" in fields:
+        return []
+    result = None
+    for key, value in fields.items():
+        found = _search(value, depth - 1, is_line=key in _LINE_KEYS)
+        if found and not all(isinstance(one, Problem) for one in found):
+            return found  # a further field could only hold a copy
+        if found is not None and not result:
+            result = found
+    return result
 
 
 def _as_entry(found: dict[str, Any] | Problem) -> dict[str, Any] | Problem:
@@ -83,6 +121,8 @@ def _parse(line: str) -> Iterator[dict[str, Any] | Problem]:
     """Yield the JSON objects of a line. There are several if a line break was lost."""
     start = _OBJECT.search(line)
     if _SERVER_LOG.search(line, 0, start.start() if start else 256) and '"request"' not in line:
+        return
+    if start is None and _BANNER.search(line, 0, 256):
         return
     if start is None and line.strip(" \t\r\n\x00\x1a\ufeff"):
         yield Problem("it is XML: only the audit format json is supported" if "<json:" in line else _NO_ENTRY)

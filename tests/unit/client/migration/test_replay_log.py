@@ -72,6 +72,13 @@ FRAMINGS: list[Callable[[str], str]] = [
     lambda line: "\n".join(json.dumps({"log": part, "stream": "stdout", "time": "t"}) for part in _split(line + "\n")),
     lambda line: json.dumps({"MESSAGE": line, "_PID": "12"}),
     lambda line: json.dumps({"message": json.loads(line)}),
+    lambda line: json.dumps({"log": {"offset": 1}, "message": line, "event": {"original": line}}),
+    lambda line: json.dumps({"preview": False, "result": {"_raw": line}}),
+    lambda line: json.dumps({"hits": {"hits": [{"_id": "1", "_source": json.loads(line)}]}}),
+    lambda line: json.dumps({"line": "[INFO]  core: up"}) + "\n" + json.dumps({"labels": {}, "line": line}),
+    lambda line: json.dumps({"http": {"request": {}}, "jsonPayload": json.loads(line)}),
+    lambda line: json.dumps({"values": [["1", json.dumps({"log": line})]]}),
+    "==> Vault server configuration:\n\nAdministrative Namespace: \nhost vault[1]:     Cgo: disabled\n{}".format,
     lambda line: f'\n2026-01-01T00:00:00.000Z [WARN]  core: slow: a={{"b"\n{{"@level":"info"}}\n{line}',
 ]
 COMPRESSIONS: list[Callable[[bytes], bytes]] = [bytes, gzip.compress, bz2.compress, lzma.compress]
@@ -127,6 +134,15 @@ def test_a_truncated_archive_is_named(compression: str, tmp_path: Path) -> None:
     entries, report = read(tmp_path / "log", content + content)
     assert (len(entries), report.unreadable) == (400, [])
     assert [one.line for one in read(tmp_path / "log", content[:-20])[1].unreadable][-1:] == [0]
+
+
+def test_envelope_without_a_readable_entry_is_named(tmp_path: Path) -> None:
+    nested = logged()
+    for _ in range(20):
+        nested = {"inner": nested}
+    envelopes = [nested, {"host": "a"}, {"log": "", "result": {"_raw": json.dumps(logged())[:-9]}}]
+    entries, report = read(tmp_path / "log", "\n".join(map(json.dumps, envelopes)).encode())
+    assert (entries, [one.line for one in report.unreadable]) == ([], [1, 2, 3])
 
 
 def test_an_overlong_line_is_skipped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
