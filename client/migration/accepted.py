@@ -15,6 +15,7 @@ from pathlib import Path
 from holdfast.client.local_errors import LocalError
 from holdfast.common.migration.findings import Finding
 
+_FILE_BYTES_MAX = 16 << 20
 _ID_DIGITS = 12
 _LINE = re.compile(rf"([0-9a-f]{{{_ID_DIGITS}}})([\s:,;#].*)?", re.IGNORECASE)
 _ACCESSOR = re.compile(r" \(accessor [^)]*\)")
@@ -49,9 +50,16 @@ def read_accepted(file: Path | None) -> frozenset[str]:
     if file is None:
         return frozenset()
     try:
-        content = file.read_bytes()
+        with file.open("rb") as stream:
+            content = stream.read(_FILE_BYTES_MAX + 1)
     except OSError as error:
         raise LocalError(f"cannot read {file}: {error.strerror}.", field="accepted") from None
+    if len(content) > _FILE_BYTES_MAX:
+        raise LocalError(
+            f"{file} is larger than {_FILE_BYTES_MAX >> 20} MiB: check that it is the list of accepted differences,"
+            " and keep only the ID on each line.",
+            field="accepted",
+        )
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
     lines = content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").splitlines()
     ids = set()
