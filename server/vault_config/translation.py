@@ -132,6 +132,12 @@ def _read_plugins(top: Block) -> dict[str, Any]:
         **{key: top.flag(key) for key in ("plugin_allow_node_user", "plugin_allow_args", "plugin_log_output")},
     }
     if settings["plugin_directory"] and not (settings["plugin_user"] or settings["plugin_allow_node_user"]):
+        if top.reader.converting:
+            top.explain(
+                "plugin_directory",
+                "plugins run as the plugin_user holdfast-plugin: create it, or set plugin_allow_node_user instead",
+            )
+            return settings | {"plugin_user": "holdfast-plugin"}
         top.warn("plugin_directory", "no plug-in runs until you also set plugin_user, or else plugin_allow_node_user")
         return {}
     return settings

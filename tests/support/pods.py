@@ -162,8 +162,15 @@ class StatefulSet:
         self._publish_names(spec["serviceName"])
         # bwrap drops the right to kill another user's processes, so an outer PID namespace ends them with this one.
         outer = ["setpriv", "--pdeathsig=KILL", "unshare", "--pid", "--kill-child", "--mount-proc"]
-        container = [require("bwrap"), "--unshare-pid", "--as-pid-1", *self._mounts(pod, spec, folder)]
-        pod.runtime = [*enter, *outer, *container, *_environment(pod), *_user(pod)]
+        volumes = self._create_volumes(pod, spec, folder)
+
+        def runtime(container: dict[str, Any]) -> list[str]:
+            isolation = [require("bwrap"), "--unshare-pid", "--as-pid-1", *self._mounts(container, volumes, folder)]
+            return [*enter, *outer, *isolation, *_environment(pod, container), *_user(pod, container)]
+
+        for container in pod.template["spec"].get("initContainers", ()):
+            subprocess.run([*runtime(container), *container["command"]], check=True)
+        pod.runtime = runtime(pod.container)
         with pod.log.open("wb") as log:
             pod.process = subprocess.Popen([*pod.runtime, *pod.container["command"]], stdout=log, stderr=log)
 
@@ -176,7 +183,7 @@ class StatefulSet:
         self._hosts.write_text("".join(f"{pod.address} {pod.name}.{domain} {domain}\n" for pod in selected))
         self._hosts.chmod(0o644)
 
-    def _mounts(self, pod: Pod, spec: dict[str, Any], folder: Path) -> list[str]:
+    def _create_volumes(self, pod: Pod, spec: dict[str, Any], folder: Path) -> dict[str, Path]:
         group = pod.template["spec"]["securityContext"]["fsGroup"]
         volumes = {
             claim["metadata"]["name"]: _writable(self._folder / f"{claim['metadata']['name']}-{pod.name}", group)
@@ -184,13 +191,16 @@ class StatefulSet:
         }
         for volume in pod.template["spec"]["volumes"]:
             volumes[volume["name"]] = self._fill_volume(volume, folder / volume["name"], group)
+        return volumes
+
+    def _mounts(self, container: dict[str, Any], volumes: dict[str, Path], folder: Path) -> list[str]:
         (folder / "host.conf").write_text("multi on\n")
         (folder / "host.conf").chmod(0o644)
         binds = [
             ("--ro-bind", str(self._hosts), "/etc/hosts"),
             ("--ro-bind", str(folder / "host.conf"), "/etc/host.conf"),
         ]
-        for mount in pod.container["volumeMounts"]:
+        for mount in container["volumeMounts"]:
             kind = "--ro-bind" if mount.get("readOnly") else "--bind"
             binds.append((kind, str(volumes[mount["name"]]), mount["mountPath"]))
         image = ("/usr", "/bin", "/lib", "/lib64", "/etc/ld.so.cache", "/etc/ssl", ROOT, sys.prefix, sys.base_prefix)
@@ -200,7 +210,7 @@ class StatefulSet:
             for parent in reversed(Path(bind[2]).parents):
                 arguments += ["--dir", str(parent)]  # otherwise only root could enter it
             arguments += bind
-        read_only = pod.container["securityContext"]["readOnlyRootFilesystem"]
+        read_only = container["securityContext"]["readOnlyRootFilesystem"]
         return [*arguments, *(["--remount-ro", "/"] if read_only else []), "--chdir", "/"]
 
     def _fill_volume(self, volume: dict[str, Any], folder: Path, group: int) -> Path:
@@ -234,10 +244,10 @@ def _writable(folder: Path, group: int) -> Path:
     return folder
 
 
-def _environment(pod: Pod) -> list[str]:
+def _environment(pod: Pod, container: dict[str, Any]) -> list[str]:
     # gRPC's own resolver merges the lines of /etc/hosts that share a name, so one pod's name would lead to all pods.
     values = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin", "GRPC_DNS_RESOLVER": "native"}
-    for variable in pod.container["env"]:
+    for variable in container.get("env", ()):
         if "valueFrom" in variable:
             assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
         text = variable.get("value", pod.name)
@@ -245,8 +255,8 @@ def _environment(pod: Pod) -> list[str]:
     return ["--clearenv", *(word for item in values.items() for word in ("--setenv", *item))]
 
 
-def _user(pod: Pod) -> list[str]:
+def _user(pod: Pod, container: dict[str, Any]) -> list[str]:
     context = pod.template["spec"]["securityContext"]
-    assert pod.container["securityContext"]["capabilities"] == {"drop": ["ALL"]}
+    assert container["securityContext"]["capabilities"] == {"drop": ["ALL"]}
     ids = [f"--reuid={context['runAsUser']}", f"--regid={context['runAsGroup']}", f"--groups={context['fsGroup']}"]
     return ["setpriv", *ids, "--bounding-set=-all", "--inh-caps=-all", "--no-new-privs"]

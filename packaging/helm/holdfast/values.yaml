@@ -38,6 +38,7 @@ extraSecrets: []  # names of Secrets, each mounted at /etc/holdfast/secrets/NAME
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+extraInitContainers: []  # for example to copy plugins; each has the securityContext below unless it sets its own
 
 storage:
   size: 10Gi

@@ -43,6 +43,7 @@ EVERY_OPTION = {
     "extraEnv": [{"name": "AWS_REGION", "value": "eu-central-1"}],
     "extraVolumes": [{"name": "audit", "emptyDir": {}}],
     "extraVolumeMounts": [{"name": "audit", "mountPath": "/var/log/holdfast"}],
+    "extraInitContainers": [{"name": "plugins", "image": "registry.example.com/plugins"}],
     "storage": {"storageClassName": "fast"},
     "updateStrategy": "OnDelete",
     "podAnnotations": {"a": "b"},
@@ -412,3 +413,30 @@ def test_an_upgrade_stops_no_healthy_pod_while_another_is_down_or_sealed(api: Ku
         release.expect(["b", "b", "b"], "waiting for vault-1 to")
         release.report(1, "ready")
         release.expect_completion("b")
+
+
+@pytest.mark.exhaustive
+def test_documented_values_run_a_plugin(tmp_path: Path) -> None:
+    require("root")
+    section = (ROOT / "docs/operations/kubernetes.md").read_text().partition("## Plugins")[2]
+    text = section.partition("```yaml")[2].partition("```")[0]
+    text = text.replace("/vault-plugin-secrets-example", require("vault-test-plugin"))
+    values = yaml.safe_load(text.replace("bin/example", "bin/test-secrets"))
+    values["config"]["disk_reserve"] = 0
+    (tmp_path / "api").mkdir()
+    with private_network(), kube_server(tmp_path / "api") as api:
+        api.ask("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
+        release = Release(api, tmp_path)
+        with contextlib.closing(release.stateful_set):
+            release.upgrade(replicas=1, **values)
+            release.wait_until_all_pass("startupProbe")
+            pod = release.pods[0]
+            keys = release.request(pod, "PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+            release.token = keys["root_token"]
+            release.request(pod, "PUT", "sys/unseal", {"key": keys["keys"][0]})
+            checksum = pod.exec("sha256sum", "/plugins/bin/test-secrets").stdout.split()[0]
+            release.call("PUT", "sys/plugins/catalog/secret/example", {"command": "test-secrets", "sha256": checksum})
+            release.call("PUT", "sys/mounts/example", {"type": "example"})
+            release.call("PUT", "example/data/a", {"text": "stored by the plugin"})
+            assert "stored by the plugin" in json.dumps(release.call("GET", "example/data/a"))
+            assert "Read-only file system" in pod.exec("touch", "/plugins/bin/other", check=False).stderr

@@ -11,6 +11,7 @@ from holdfast.proto.errors import InvalidArgument
 from holdfast.server import binary_plugins
 from holdfast.server.config import ConfigError
 from holdfast.server.config_file import convert, parse
+from holdfast.server.vault_config import translate
 
 NODE = {
     "node_id": "n1",
@@ -56,7 +57,8 @@ def test_plugin_directory_of_vault_is_used_only_with_a_choice_of_user(tmp_path):
     file = tmp_path / "vault.hcl"
     file.write_text(VAULT)
     document, notes = convert(file)
-    assert "plugin_directory" not in document
+    assert (document["plugin_directory"], document["plugin_user"]) == (str(tmp_path / "plugins"), "holdfast-plugin")
+    assert "plugin_directory" not in translate(file, {file: VAULT}, {}).document
     assert "plugin_user" in "".join(notes)
     file.write_text(f'{VAULT}plugin_user = "plugins"')
     assert convert(file)[0].items() >= {"plugin_directory": str(tmp_path / "plugins"), "plugin_user": "plugins"}.items()

@@ -61,6 +61,12 @@ spec:
           labelSelector:
             matchLabels:
               {{- include "holdfast.selector" . | nindent 14 }}
+      {{- with .Values.extraInitContainers }}
+      initContainers:
+        {{- range . }}
+        - {{ set (deepCopy .) "securityContext" (.securityContext | default $.Values.securityContext) | toJson }}
+        {{- end }}
+      {{- end }}
       containers:
         - name: holdfast
           image: {{ include "holdfast.image" . | quote }}
