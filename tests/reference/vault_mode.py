@@ -22,7 +22,11 @@ says so in a note and in `allowed_in_vault_mode`.
 It is off unless you choose it. A snapshot import turns it on. So do `vault_mode: true` in node.yaml, which
 `holdfastd config convert` writes, and `-dev-vault-mode`; both apply only when a new cluster is initialized. Secondaries
 follow their primary. Holdfast's security restrictions hold in both modes. Responses and statuses change only on Vault's
-HTTP API; rights and the audit log change for every protocol."""
+HTTP API; rights and the audit log change for every protocol.
+
+An import from OpenBao also sets `strict_policies`: the rows "lists" and "templates" then stay off, as in OpenBao. To
+change that, run `holdfast write sys/config/vault-mode enabled=true strict_policies=false`.
+Add `dry_run=true` for a preview."""
 
 CAPABILITIES = """\
 ## Capabilities

@@ -1,1 +1,1 @@
-"""Imports a Raft snapshot of Vault or OpenBao into a new cluster. See DESIGN.md in this directory."""
+"""Imports a snapshot of Vault or OpenBao into a new cluster. See DESIGN.md in this directory."""

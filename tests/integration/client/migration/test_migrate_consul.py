@@ -11,12 +11,13 @@ from support.consul_server import TOKEN, Consul, consul_server
 from support.moto_server import ENVIRONMENT, REGION, moto_server
 from support.prerequisites import require
 from support.rollbacks import SavedCluster
-from support.running import running_cluster
+from support.running import configured, running_cluster
 from support.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
+SAME_TTLS = configured(default_lease_ttl="768h", max_lease_ttl="8760h")
 PRODUCTION = """
 cluster_name = "production-vault"
 api_addr = "https://127.0.0.1:{port}"
@@ -60,6 +61,11 @@ class ConsulVault(RaftVault):
         text = PRODUCTION.format(port=port, cluster_port=cluster_port, seal=seal, directory=directory, **storage)
         self.config_file.write_text(text)
 
+    def shut_down(self) -> None:
+        """Stop gracefully, which releases the leader's lock in Consul."""
+        self._process.terminate()
+        self._process.wait(120)
+
     @property
     def environment(self) -> dict[str, str]:
         return {"VAULT_ADDR": self.url, "VAULT_TOKEN": self.token, "VAULT_CACERT": self.ca_file}
@@ -79,7 +85,7 @@ def consul_vault(directory: Path, path: str, seal: str = "") -> Iterator[tuple[C
 
 def test_export_and_snapshot_are_interchangeable_and_later_writes_are_detected(tmp_path: Path) -> None:
     export, snapshot = tmp_path / "export.json", tmp_path / "consul.snap"
-    with consul_vault(tmp_path, "teams/eu 1") as (consul, vault), running_cluster(1) as running:
+    with consul_vault(tmp_path, "teams/eu 1") as (consul, vault), running_cluster(1, SAME_TTLS) as running:
         vault.write("kv/core/seal-config", name="of a record that marks a Vault")
         vault.write("identity/oidc/config", issuer="https://id.example")  # its record's name ends with a slash
         export.write_bytes(consul.run("kv", "export"))
@@ -120,7 +126,7 @@ def test_production_configuration_there_and_back(tmp_path: Path, kms_seal: str, 
     file, log = tmp_path / "final", tmp_path / "audit.log"
     with (
         consul_vault(tmp_path, "vault/", kms_seal) as (consul, vault),
-        running_cluster(1) as running,
+        running_cluster(1, SAME_TTLS) as running,
         contextlib.closing(Api.of_cluster(running)) as cluster,
     ):
         vault.write("sys/policies/acl/app", policy='path "kv/*" { capabilities = ["read"] }')
@@ -135,7 +141,7 @@ def test_production_configuration_there_and_back(tmp_path: Path, kms_seal: str, 
         holdfast = Holdfast(running, **vault.environment, **consul.environment)
         assert "Ready" in holdfast(f"migrate rehearse -config={vault.config_file} {file} {log}")
         holdfast(f"migrate vault-snapshot -verify -seal-config={vault.config_file} {file}")
-        vault.stop()
+        vault.shut_down()
         holdfast("migrate activate -yes")
         assert cluster.read("kv/db", token=kept) == {"password": "first"}
         cluster.write("kv/db", password="second")

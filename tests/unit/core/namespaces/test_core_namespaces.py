@@ -20,7 +20,6 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
-    HoldfastError,
     InvalidArgument,
     NamespaceLocked,
     NotFound,
@@ -126,15 +125,6 @@ async def test_token_self_operations_default_to_the_tokens_namespace() -> None:
             await node.ask("read", path, token=token)
     await node.ask("update", "auth/token/revoke-self", token=token)
     with pytest.raises(Unauthenticated):
-        await node.ask("read", "auth/token/lookup-self", token=token)
-
-
-async def test_token_self_operations_count_against_the_quota_of_the_tokens_namespace() -> None:
-    node = await made("a")
-    token = (await token_in(node, "a"))["client_token"]
-    await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"}, namespace="a")
-    await node.ask("read", "auth/token/lookup-self", token=token)
-    with pytest.raises(HoldfastError, match="rate limit"):
         await node.ask("read", "auth/token/lookup-self", token=token)
 
 

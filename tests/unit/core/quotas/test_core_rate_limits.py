@@ -287,3 +287,11 @@ async def test_role_quota_finds_the_role_that_a_login_does_not_name() -> None:
     assert not await is_limited("cert", {})
     assert await is_limited("jwt", {"jwt": "a"})
     assert not await is_limited("jwt", {"jwt": "a", "role": "other"})
+
+
+async def test_lookup_self_without_a_namespace_counts_in_the_tokens_namespace() -> None:
+    node = await RateLimitedNode().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    token = (await node.auth("auth/token/create", {"policies": ["default"]}, namespace="team"))["client_token"]
+    await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 2}, namespace="team")
+    assert await node.let_in("auth/token/lookup-self", token=token) == 2

@@ -46,7 +46,7 @@ async def test_enabling_needs_feature_level_3() -> None:
 
 async def test_strict_policies_outlast_the_mode_and_can_be_lifted() -> None:
     node = await CoreNode().bootstrap()
-    await node.ask("update", "sys/mounts/kv", {"type": "kv"})
+    await node.ask("update", "sys/mounts/kv", {"type": "kv"}, lenient=True)
     await node.ask("update", "kv/payroll/db", {"a": "b"})
     policy = 'path "kv/*" { capabilities = ["list"] }\npath "kv/payroll/*" { capabilities = ["deny"] }'
     await node.ask("update", "sys/policies/acl/staff", {"policy": policy})
@@ -67,6 +67,7 @@ async def test_strict_policies_outlast_the_mode_and_can_be_lifted() -> None:
 @pytest.mark.parametrize(("path", "data"), [(PATH, {"enabled": True}), ("sys/import/begin", {"digest": "0" * 64})])
 async def test_strict_policies_need_feature_level_4(path: str, data: dict[str, object]) -> None:
     node = await CoreNode().bootstrap()
+    await node.ask("delete", "sys/mounts/secret")
     await set_level(node, FeatureLevel.V0_4)
     with pytest.raises(FailedPrecondition, match="feature level 4"):
         await node.ask("update", path, data | {"strict_policies": True})
