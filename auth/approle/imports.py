@@ -92,4 +92,5 @@ def _secret_id(item: Mapping[str, Any]) -> SecretId:
         metadata=item["metadata"] or {},
         cidrs=item["cidr_list"],
         token_cidrs=item["token_bound_cidrs"],
+        vault_hmac=item["hmac"],
     )

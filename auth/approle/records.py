@@ -79,6 +79,8 @@ class SecretId(Redacted, frozen=True, kw_only=True):
     cidrs: tuple[str, ...] = ()
     token_cidrs: tuple[str, ...] = ()
     format: int = 1
+    vault_hmac: str = ""
+    """The hash under which Vault would store it, for a rollback. Empty if release 0.4.0 or earlier wrote it."""
 
     @property
     def expires(self) -> datetime | None:
@@ -105,9 +107,16 @@ class Hashes:
     def secret_id(self, role: Role, secret_id: str) -> str:
         """Hash a secret ID. An imported role applies Vault's HMAC first, to old and new secret IDs alike."""
         if role.hmac_key:
-            digest = hmac_sha256(role.hmac_key.encode(), secret_id.encode(errors="surrogatepass"))
-            return self.imported_secret_id(digest.hex())
+            return self.imported_secret_id(self.vault_hmac(role, secret_id))
         return self._hash("secret-id", secret_id)
+
+    def vault_key(self, role: Role) -> str:
+        """Return the key under which Vault hashes a role's secret IDs, or will after a rollback."""
+        return role.hmac_key or self._hash("vault-key", role.uuid)
+
+    def vault_hmac(self, role: Role, secret_id: str) -> str:
+        """Hash a secret ID as Vault does."""
+        return hmac_sha256(self.vault_key(role).encode(), secret_id.encode(errors="surrogatepass")).hex()
 
     def imported_secret_id(self, vault_hmac: str) -> str:
         """Hash a secret ID of which only Vault's HMAC is known."""

@@ -150,6 +150,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         metadata=ctx.data["metadata"] or {},
         cidrs=ctx.data["cidr_list"],
         token_cidrs=ctx.data["token_bound_cidrs"],
+        vault_hmac=hashed.vault_hmac(role, secret),
     )
     await store(view, role, hashed.secret_id(role, secret), record)
     warnings: tuple[str, ...] = ()

@@ -11,9 +11,10 @@ from datetime import datetime
 from typing import Any, TypeVar
 
 from holdfast.common.content_digest import changed_fields, content_digest, is_same
-from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount
 from holdfast.core.plugin import StorageView
+from holdfast.server.rollback.backup import Backup
 from holdfast.server.rollback.baseline import Baseline
 from holdfast.server.rollback.report import Change, Finding, Report, Severity
 from holdfast.server.rollback.snapshot import Snapshot
@@ -34,6 +35,11 @@ class Run:
     baseline: Baseline
     report: Report
     imported_at: datetime
+    backup: Backup
+    mark_begun: Callable[[], Awaitable[None]]
+    """Records the rollback in Vault. It precedes the first change, so a rollback without changes writes nothing."""
+    is_resumed: bool = False
+    """Whether an earlier run has written to Vault."""
     has_begun: bool = False
     """Whether this or an earlier pass may have written to Vault."""
     identifiers: dict[str, str] = field(default_factory=dict)
@@ -48,6 +54,26 @@ class Run:
     """The entities that Vault still lists in an external group that they have left."""
     parameters: dict[str, frozenset[str]] = field(default_factory=dict)
     """The parameters that Vault declares for each kind of object."""
+    storage_prefixes: dict[str, str] = field(default_factory=lambda: {"": ""})
+    """Where the target stores each namespace, by the namespace's path, if that is known."""
+    _marking: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    @property
+    def root(self) -> Area:
+        """The root namespace."""
+        return Area(self, ROOT, "", "", "" if self.baseline.objects else None)
+
+    async def change(
+        self, method: str, path: str, data: Mapping[str, Any] | None = None, *, secret: bool = False
+    ) -> dict[str, Any]:
+        """Send a request that changes Vault, and return the response's data. A preview only counts it."""
+        async with self._marking:
+            if not (self.report.writes or self.report.dry_run):
+                await self.mark_begun()
+            self.report.writes += 1
+        if self.report.dry_run:
+            return {}
+        return (await self.vault.send(method, path, data, secret=secret)).get("data") or {}
 
     def translate(self, value: Any) -> Any:
         """Return JSON data with Holdfast's IDs and accessors replaced by Vault's."""
@@ -130,14 +156,11 @@ class Area:
 
     async def write(self, path: str, data: Mapping[str, Any] | None = None, *, secret: bool = False) -> dict[str, Any]:
         """Write to Vault, unless this is a preview. Return the response's data."""
-        if self.run.report.dry_run:
-            return {}
-        return (await self.run.vault.send("POST", self.path + path, data or {}, secret=secret)).get("data") or {}
+        return await self.run.change("POST", self.path + path, data or {}, secret=secret)
 
     async def delete(self, path: str) -> None:
         """Delete from Vault, unless this is a preview."""
-        if not self.run.report.dry_run:
-            await self.run.vault.send("DELETE", self.path + path)
+        await self.run.change("DELETE", self.path + path)
 
     def imported(self, folder: str) -> list[str]:
         """Return the names of the imported objects in a folder, which is empty or ends in "/"."""
@@ -205,11 +228,16 @@ class Area:
         """Record a finding."""
         self.run.report.findings.add(Finding(severity, kind, self.path + name, reason))
 
-    def confirm(self, severity: Severity, kind: str, name: str, reason: str) -> bool:
-        """Record a case that the operator must accept by name. Return whether to proceed, as a preview always does."""
+    def confirm(self, severity: Severity, kind: str, name: str, reason: str, *, group: str = "") -> bool:
+        """Record a case that the operator must accept by name. Return whether to proceed, as a preview always does.
+
+        group: a name that accepts all cases with the same cause.
+        """
         report, case = self.run.report, f"{kind.replace(' ', '-')}:{self.path}{name}"
         report.findings.add(Finding(severity, kind, self.path + name, reason, case))
-        return report.dry_run or case in report.accepted
+        if group:
+            report.groups[case] = group
+        return report.dry_run or report.is_accepted(case)
 
     def report_left_out(self, kind: str, name: str) -> None:
         """Report an object that differs, but must not be touched."""

@@ -7,6 +7,7 @@ import os
 import re
 import sys
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,7 @@ from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgu
 if TYPE_CHECKING:
     from holdfast.server.rollback.report import Report
     from holdfast.server.rollback.runner import Rollback
+    from holdfast.server.rollback.snapshot import Snapshot
     from holdfast.server.rollback.vault import Vault
     from holdfast.server.snapshots.loaded import LoadedFile
 
@@ -30,6 +32,7 @@ _EXIT_INCOMPLETE = 2
 @click.option("--empty", is_flag=True, help="The target is a new Vault.")
 @click.option("--unseal-key-file", multiple=True, type=_PATH, help="File with Holdfast's key shares.")
 @click.option("--seal-config", type=_PATH, help="A node's configuration, for its seal providers.")
+@click.option("--vault-backup", type=_PATH, help="The backup of Vault: an existing one, or where to save one.")
 @click.option("--dry-run", is_flag=True, help="Show what would change.")
 @click.option("--accept-findings", is_flag=True, help="Proceed although the preview has withheld or failed objects.")
 @click.option("--accept", multiple=True, help="A case that the preview names.")
@@ -40,13 +43,21 @@ def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
     import asyncio
 
     from holdfast.cluster.seal.providers.process_hardening import guard_memory
+    from holdfast.server.rollback.dialog import run_dialog
 
     guard_memory()
-    vault = _connect(target)
-    try:
-        report = asyncio.run(_run(file, vault, flags))
-    finally:
-        vault.close()
+    if flags["vault_backup"] and flags["vault_backup"].resolve() == file.resolve():
+        raise InvalidArgument("-vault-backup names Holdfast's snapshot: specify a file for the backup of Vault")
+    has_typed_keys = sys.stdin.isatty() and not (flags["unseal_key_file"] or flags["seal_config"])
+    is_interactive = has_typed_keys and style == "table" and not flags["dry_run"]
+    with (
+        closing(_connect(target)) as vault,
+        asyncio.Runner() as runner,
+        closing(runner.run(_open_snapshot(file, vault, flags))) as snapshot,
+    ):
+        if is_interactive:
+            return run_dialog(lambda: runner.run(_run(file, snapshot, vault, flags)), flags)
+        report = runner.run(_run(file, snapshot, vault, flags))
     click.echo(json.dumps(report.as_json(), indent=2) if style == "json" else report.as_text())
     if report.dry_run and not flags["dry_run"] and not report.already_complete:
         flag = "-accept for each case that you do not correct, and " if report.unaccepted else ""
@@ -54,12 +65,10 @@ def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
     return report.exit_code
 
 
-async def _run(path: Path, vault: Vault, flags: dict[str, Any]) -> Report:
+async def _open_snapshot(path: Path, vault: Vault, flags: dict[str, Any]) -> Snapshot:
     from holdfast.cluster.runtime import Runtime
-    from holdfast.server.rollback.runner import Rollback
     from holdfast.server.rollback.snapshot import Snapshot
-    from holdfast.server.rollback.target import check_access, verify_target
-    from holdfast.server.rollback.vault import Rejected
+    from holdfast.server.rollback.target import check_access
     from holdfast.server.snapshots.loaded import LoadedFile
 
     try:
@@ -67,31 +76,39 @@ async def _run(path: Path, vault: Vault, flags: dict[str, Any]) -> Report:
     except OSError as error:
         raise InvalidArgument(f"cannot read {path}: {error.strerror}") from None
     await check_access(vault)  # before several people enter their keys
-    snapshot = Snapshot(file, await _root_key(file, flags["unseal_key_file"], flags["seal_config"]), Runtime())
+    return Snapshot(file, await _root_key(file, flags["unseal_key_file"], flags["seal_config"]), Runtime())
+
+
+async def _run(path: Path, snapshot: Snapshot, vault: Vault, flags: dict[str, Any]) -> Report:
+    from holdfast.server.rollback.backup import Backup, default_file
+    from holdfast.server.rollback.runner import Rollback
+    from holdfast.server.rollback.target import verify_target
+    from holdfast.server.rollback.vault import Rejected
+
     try:
         target = await verify_target(snapshot, vault, is_empty=flags["empty"])
+        backup = Backup(vault, flags["vault_backup"] or await default_file(path, snapshot, vault))
         plan = Rollback(
-            snapshot, vault, target, flags["ignore_network_rules"], _show_progress, frozenset(flags["accept"])
+            snapshot, vault, target, backup, flags["ignore_network_rules"], _show_progress, frozenset(flags["accept"])
         )
         return await _carry_out(plan, dry_run=flags["dry_run"], accept_findings=flags["accept_findings"])
     except Rejected as error:
         raise FailedPrecondition(f"cannot compare the target with the snapshot: {error}") from None
-    finally:
-        snapshot.close()
 
 
 async def _carry_out(plan: Rollback, *, dry_run: bool, accept_findings: bool) -> Report:
     import asyncio
 
-    from holdfast.server.rollback.report import Report, Severity
+    from holdfast.server.rollback.report import Report
     from holdfast.server.rollback.vault import Rejected
 
     if plan.target.is_complete and not dry_run:
         return Report(dry_run=True, snapshot_time=plan.snapshot.metadata.created, already_complete=True)
     preview = await plan.preview()
-    needs_review = preview.select(Severity.WITHHELD) or preview.select(Severity.FAILED)
-    if dry_run or preview.unaccepted or (needs_review and not accept_findings):
+    if dry_run or preview.unaccepted or (preview.needs_review and not accept_findings):
         return preview
+    if preview.backup:
+        await plan.backup.save()
     try:
         return await plan.apply()
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - exit code 1 means that nothing changed

@@ -4,16 +4,14 @@ from __future__ import annotations
 
 import base64
 import ssl
-from functools import partial
 
 from holdfast.auth.approle import records as approle
 from holdfast.common.content_digest import changed_fields, is_same
-from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import keys as ssh_keys
-from holdfast.server.rollback.area import Area, for_each
+from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import Data, Unenforceable, read_optional
 from holdfast.server.rollback.report import Severity
-from holdfast.storage.paths import local_path
+from holdfast.server.rollback.secret_ids import carry_secret_ids
 
 _TOTP_SETTINGS = {**{name: name for name in ("issuer", "account_name", "algorithm", "digits")}, "period": "period_s"}
 """The fields that Vault returns for a TOTP key, each with the attribute of our record."""
@@ -115,7 +113,7 @@ async def carry_crls(area: Area) -> None:
                 if current is not None:
                     area.changed("delete", "CRL", path)
                     await area.delete(path)
-            else:
+            elif current is None or not is_same(wanted, _crl_fields(current)):
                 area.changed("create" if current is None else "update", "CRL", path)
                 pem = ssl.DER_cert_to_PEM_cert(await area.view().get(f"revoked/{name}") or b"")
                 crl = {"crl": pem.replace("CERTIFICATE", "X509 CRL")}
@@ -131,7 +129,7 @@ def _crl_fields(read: Data | None) -> Data | None:
 
 
 async def carry_approle(area: Area) -> None:
-    """Carry the role IDs, and destroy the secret IDs that Holdfast no longer accepts."""
+    """Carry the role IDs and the secret IDs."""
     for name in await area.records("role"):
         role = await approle.load_role(area.view(), name)
         assert role is not None
@@ -145,7 +143,7 @@ async def carry_approle(area: Area) -> None:
                     continue
                 area.changed("update", "role ID", path)
                 await area.write(f"{path}/role-id", {"role_id": role.role_id}, secret=True)
-            await _carry_secret_ids(area, path, role, exists=current is not None)
+            await carry_secret_ids(area, name, role, exists=current is not None)
 
 
 async def _may_set_id(area: Area, path: str, role: approle.Role, current: Data) -> bool:
@@ -156,34 +154,3 @@ async def _may_set_id(area: Area, path: str, role: approle.Role, current: Data) 
     if area.run.has_begun and (not digests or changed_fields(digests, await area.read_holdfast(path) or {})):
         return True
     return area.may_update("role", path, digests, {"role_id": role.role_id}, current)
-
-
-async def _carry_secret_ids(area: Area, path: str, role: approle.Role, *, exists: bool) -> None:
-    snapshot, valid = area.run.snapshot, {}
-    prefix = local_path(area.prefix) if role.local_secret_ids else area.prefix
-    async for hashed in snapshot.walk(prefix, f"secret/{role.uuid}/id"):
-        view = snapshot.transaction().view(prefix)
-        secret = await find(view, approle.secret_path(role.uuid, hashed), approle.SecretId)
-        if secret is not None and not secret.ended(snapshot.runtime.now()):
-            valid[secret.accessor] = secret
-    imported = area.imported(f"{path}/secret-id/") if exists else []
-    present = set(await area.list_vault(f"{path}/secret-id")) if imported else set[str]()
-    if count := len(valid.keys() - present):
-        reason = f"Vault cannot import secret IDs ({count:,}): their holders need new ones. The role ID is the same"
-        area.add(Severity.NOT_CARRIED, "secret IDs", path, reason)
-    await for_each(imported, partial(_destroy_if_spent, area, path, valid))
-
-
-async def _destroy_if_spent(area: Area, path: str, valid: dict[str, approle.SecretId], accessor: str) -> None:
-    ours, name, data = valid.get(accessor), f"{path} (accessor {accessor})", {"secret_id_accessor": accessor}
-    if ours is not None and not ours.uses_left:
-        return
-    with area.carrying("secret ID", name):
-        current = await area.query_vault(f"{path}/secret-id-accessor/lookup", data)
-        if current is None or (ours is not None and current["secret_id_num_uses"] <= ours.uses_left):
-            return
-        if ours is not None:
-            reason = "Vault cannot lower its remaining uses, so it is destroyed: its holder needs a new one"
-            area.add(Severity.NOT_CARRIED, "secret ID", name, reason)
-        area.changed("revoke", "secret ID", name)
-        await area.write(f"{path}/secret-id-accessor/destroy", data)

@@ -11,7 +11,7 @@ from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.mounts import list_mounts
 from holdfast.server.rollback.objects import read_optional
 from holdfast.server.rollback.patterns import PatternIndex, includes
-from holdfast.server.rollback.policies import read_policies
+from holdfast.server.rollback.policies import is_as_imported, read_policies
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.routes import to_pattern
 from holdfast.server.rollback.vault import Rejected
@@ -28,7 +28,8 @@ async def deny_vault_routes(namespace: Area, areas: Sequence[Area]) -> None:
     Nothing declares what such a route does, so it is denied if anything in its mount is restricted.
     """
     run, policies = namespace.run, await read_policies(namespace)
-    conditional = [rule.pattern for _, rules in policies.values() for rule in rules if rule.conditions is not None]
+    changed = [rules for name, (text, rules) in policies.items() if not is_as_imported(namespace, name, text)]
+    conditional = [rule.pattern for rules in changed for rule in rules if rule.conditions is not None]
     patterns = [*run.denied, *(namespace.path + pattern for pattern in conditional)]
     if not patterns:
         return

@@ -180,6 +180,7 @@ class _History:
         if first <= self._newest or not is_tuned:
             area.changed(action, _KIND, path)
             if area.run.report.dry_run:
+                area.run.report.writes += len(range(first, self._newest + 1)) + 1  # the versions and the metadata
                 return
             await self._append(versions, first)
             current = await area.read_vault(f"metadata/{path}")

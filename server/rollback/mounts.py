@@ -1,4 +1,4 @@
-"""Carries namespaces and mounts. An imported mount is recognized by its UUID, which survives a move."""
+"""Carries mounts. An imported mount is recognized by its UUID, which survives a move."""
 
 from __future__ import annotations
 
@@ -7,13 +7,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, Kind, Mount
-from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.server.rollback import kinds, plugins
+from holdfast.server.rollback import kinds
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.late_writes import may_delete_unversioned, may_disable_engine
 from holdfast.server.rollback.objects import Data
+from holdfast.server.rollback.plugin_records import PluginRecords
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.tuning import carry_tuning, table_path
 from holdfast.server.rollback.vault import Rejected
@@ -21,45 +20,6 @@ from holdfast.server.rollback.vault import Rejected
 BUILT_IN_TYPES = frozenset({"system", "cubbyhole", "identity", "token", "agent_registry"})
 
 _POLL_S, _POLLS_MAX = 0.2, 3000
-
-
-async def carry_namespaces(run: Run) -> list[Area]:
-    """Create and delete namespaces. Return those that the target has, parents first."""
-    table, areas = await stored_namespaces(run.snapshot.transaction()), dict[str, Area]()
-    for scope in table.scopes():
-        parent_path, _, name = f"/{scope.path}"[:-1].rpartition("/")
-        parent = areas.get(f"{parent_path}/"[1:])
-        if scope.is_root:
-            areas[""] = Area(run, scope, "", "", "" if run.baseline.objects else None)
-        elif parent is not None and (area := await _carry_namespace(parent, scope, name)):
-            areas[scope.path] = area
-            if table.locked(scope.path):
-                area.deny("namespace", "", "it is locked, and the lock cannot be carried", ["*"])
-    for area in areas.values():
-        for name in area.imported("sys/namespaces/"):
-            if f"{area.path}{name}/" not in table.by_path and await area.read_vault(f"sys/namespaces/{name}"):
-                with area.carrying("namespace", name):
-                    area.changed("delete", "namespace", name)
-                    await area.delete(f"sys/namespaces/{name}")
-    return list(areas.values())
-
-
-async def _carry_namespace(parent: Area, scope: Scope, name: str) -> Area | None:
-    path = f"sys/namespaces/{name}"
-    imported_path = scope.path if parent.was_imported(path) else None
-    try:
-        if await parent.read_vault(path) is not None:
-            return Area(parent.run, scope, "", scope.path, imported_path)
-        if parent.vault_path is not None:
-            await parent.run.vault.parameters(parent.vault_path + path)
-        metadata = await parent.run.snapshot.record(parent.scope.shared(f"namespace/{name}"))
-        await parent.write(path, {"custom_metadata": metadata.get("custom_metadata") or {}})
-    except (Rejected, KeyError):
-        reason = "the target does not support namespaces, so nothing in or below this one exists there"
-        parent.add(Severity.NOT_CARRIED, "namespace", name, reason)
-        return None
-    parent.changed("create", "namespace", name)
-    return Area(parent.run, scope, "", None if parent.run.report.dry_run else scope.path, None)
 
 
 async def list_mounts(namespace: Area) -> dict[str, Data]:
@@ -102,9 +62,8 @@ async def withhold_mount(area: Area, reason: str) -> None:
     if area.vault_path is not None and _may_disable(area, "", area.imported_path):
         area.changed("delete", "mount", "")
         area.run.vacated.add(area.vault_path)
-        if not area.run.report.dry_run:  # not at its path in Holdfast, which may have moved it
-            path = table_path(area.vault_path.removeprefix(area.scope.path))
-            await area.run.vault.send("DELETE", area.scope.path + path)
+        path = table_path(area.vault_path.removeprefix(area.scope.path))  # Holdfast may have moved it
+        await area.run.change("DELETE", area.scope.path + path)
 
 
 def _has_left_out(run: Run, imported_path: str | None) -> bool:
@@ -148,12 +107,11 @@ async def _discard_leases(namespace: Area, path: str) -> None:
 async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[str, Data]) -> Area | None:
     run, scope = namespace.run, namespace.scope
     at = next((at for at, entry in present.items() if entry["uuid"] == mount.uuid), None)
-    if at == path and await plugins.is_as_imported(namespace, mount):
-        run.identifiers[mount.accessor] = present[path]["accessor"]
-        await carry_tuning(namespace, path, path, present[path], mount)
+    if at is not None and mount.plugin is not None and mount.uuid in run.baseline.mounts:
+        await _carry_plugin_mount(namespace, path, mount, at, present)
         return None
     if not kinds.is_known(mount):
-        _report_unknown(namespace, path, mount, at)
+        _report_uncarried(namespace, path, mount, at, f"the type {mount.type_name} cannot be carried")
         return None
     imported_path = run.baseline.mounts.get(mount.uuid) if at else None
     if at != path and path in present:
@@ -166,7 +124,7 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
         at = path  # an interrupted run has enabled it
     area = Area(run, scope, path, at and scope.path + at, imported_path, mount)
     if mount.kind is Kind.AUTH and any(_governs_logins(pattern, area.path) for pattern in run.denied):
-        await withhold_mount(area, "Vault cannot enforce a network rule or a lock on its logins")
+        await withhold_mount(area, "Vault cannot enforce a network rule on its logins")
         return None
     if at is None:
         await _enable(namespace, path, mount)
@@ -185,9 +143,23 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
     return await _upgrade_kv(namespace, area, entry) if is_versioned(mount) else area
 
 
-def _report_unknown(namespace: Area, path: str, mount: Mount, at: str | None) -> None:
-    """Report a mount whose type cannot be carried. at: the path of Vault's older copy."""
-    namespace.add(Severity.NOT_CARRIED, "mount", path, f"the type {mount.type_name} cannot be carried: set it up")
+async def _carry_plugin_mount(namespace: Area, path: str, mount: Mount, at: str, present: dict[str, Data]) -> None:
+    """Bring an imported plugin mount up to date. at: its path in Vault."""
+    run = namespace.run
+    entry = present[at]
+    area = Area(run, namespace.scope, path, namespace.path + at, run.baseline.mounts[mount.uuid], mount, mount.uuid)
+    records = await PluginRecords.load(area)
+    if obstacle := f"Vault has it at {at}" if at != path else await records.find_obstacle(area, entry):
+        _report_uncarried(namespace, path, mount, at, f"{obstacle}, so the plugin's records are not copied back")
+        return
+    run.identifiers[mount.accessor] = entry["accessor"]
+    await carry_tuning(namespace, path, path, entry, mount)
+    await records.carry(area)
+
+
+def _report_uncarried(namespace: Area, path: str, mount: Mount, at: str | None, cause: str) -> None:
+    """Report a mount whose contents cannot be carried. at: the path of Vault's older copy."""
+    namespace.add(Severity.NOT_CARRIED, "mount", path, f"{cause}: set it up")
     reason = "Vault's older copy lacks the deletions and restrictions since the cutover"
     if at is not None and mount.kind is Kind.AUTH:  # disabling it would destroy the only copy that Vault can use
         namespace.confirm(

@@ -245,6 +245,7 @@ def _differences(wanted: Data, current: Data) -> list[str]:
 async def _replace(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data, current: Data | None) -> Data | None:
     """Write an object. If Vault cannot update its older copy, delete that, because it may allow more."""
     if area.run.report.dry_run:
+        area.run.report.writes += 1
         return current
     try:
         return await _write(area, kind, path, wanted, secrets, current)

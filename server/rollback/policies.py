@@ -27,6 +27,8 @@ BUILT_IN = frozenset({"root", "response-wrapping", "control-group", "default-cei
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 _DENY = frozenset({Capability.DENY})
+_TARGET_CAPABILITIES = frozenset({"recover", "scan", "subscribe"})
+"""The capabilities that have an effect only in Vault or OpenBao."""
 _HEADER = "# Rewritten by the rollback from Holdfast: a path is denied where Vault cannot enforce its restriction."
 
 
@@ -48,6 +50,11 @@ async def read_policies(namespace: Area) -> dict[str, tuple[str, Sequence[Rule]]
             text = _TEMPLATE.sub(lambda match: namespace.run.translate(match[0]), ours["policy"])
             policies[name] = text, read(text)
     return policies
+
+
+def is_as_imported(namespace: Area, name: str, text: str) -> bool:
+    """Return whether a policy has the text that it had in Vault before the cutover."""
+    return namespace.imported_detail(FOLDER + name) == content_digest(text.strip())
 
 
 async def carry_policies(namespace: Area) -> None:
@@ -112,11 +119,15 @@ async def _carry_policy(
             await namespace.delete(path)
         return
     text, rules = policy
-    _report_limits(namespace, name, text, rules)
-    bypasses = find_bypasses(rules, restrictions.everyone, restrictions.alternatives)
-    restricted = restrict(rules, restrictions.denied) + _deny_bypasses(namespace, name, bypasses)
+    restricted = restrict(rules, restrictions.denied)
+    if not is_as_imported(namespace, name, text):
+        _report_limits(namespace, name, text, rules)
+        earlier = _read_foreign(current["policy"]) if current and namespace.was_imported(path) else None
+        restricted += _deny_bypasses(namespace, name, _find_new_bypasses(rules, earlier or (), restrictions))
+    elif not _grants_any(rules, restrictions.denied):
+        restricted = list(rules)  # Vault did not enforce its conditions before the cutover either
     if restricted != list(rules):
-        text = render(restricted)
+        text = _rewrite(namespace, name, policy, restricted)
         changed = [old for old, new in zip(rules, restricted, strict=False) if old != new and old.template]
         if patterns := [rule.pattern for rule in changed if rule.conditions is None]:
             reason = f"a template can resolve to a denied path, so {', '.join(patterns)} is denied for every entity"
@@ -134,6 +145,34 @@ async def _carry_policy(
             raise
         await namespace.write(path, {"policy": render(map(_denying, restricted))})
         namespace.add(Severity.WITHHELD, "policy", name, f"{error}, so all its rules deny their paths")
+
+
+def _grants_any(rules: Sequence[Rule], denied: PatternIndex[str]) -> bool:
+    unconditional = [replace(rule, conditions=None) for rule in rules]
+    return restrict(unconditional, denied) != unconditional
+
+
+def _find_new_bypasses(
+    rules: Sequence[Rule], earlier: Sequence[Rule], restrictions: _Restrictions
+) -> tuple[set[str], set[str]]:
+    """Like `find_bypasses`, without those that were open before the cutover. earlier: the policy's rules in Vault."""
+    known = {_render_rule(rule) for rule in earlier}
+    added = [rule for rule in rules if rule.conditions is not None or _render_rule(rule) not in known]
+    closed, remaining = find_bypasses(rules, restrictions.everyone, restrictions.alternatives)
+    new = {rule.pattern for rule in earlier if rule.capabilities == _DENY}  # an interrupted run may have added these
+    new.update(*find_bypasses(added, restrictions.everyone, restrictions.alternatives))
+    new.update(*find_bypasses(rules, PatternIndex((rule.pattern, rule) for rule in added), restrictions.alternatives))
+    return closed & new, remaining & new
+
+
+def _rewrite(namespace: Area, name: str, policy: tuple[str, Sequence[Rule]], restricted: Sequence[Rule]) -> str:
+    """Return the text of a restricted policy. If rules are only added, it includes the original text."""
+    text, rules = policy
+    if list(restricted[: len(rules)]) == list(rules) and not text.lstrip().startswith("{"):
+        return _with_header("\n\n".join([text.strip(), *map(_render_rule, restricted[len(rules) :])]))
+    if any("subscribe_event_types" in rule.ignored for rule in restricted):
+        namespace.add(Severity.NOT_CARRIED, "policy", name, "it is rewritten without subscribe_event_types: add them")
+    return render(restricted)
 
 
 def _may_overwrite(namespace: Area, name: str, current: Data | None) -> bool:
@@ -210,19 +249,20 @@ def _denying(rule: Rule) -> Rule:
 
 def render(rules: Iterable[Rule]) -> str:
     """Return the text of a policy whose rules have no conditions."""
-    blocks = []
-    for rule in rules:
-        settings: dict[str, Any] = {
-            "capabilities": sorted(rule.capabilities),
-            "allowed_parameters": rule.allowed,
-            "denied_parameters": rule.denied or None,
-            "required_parameters": sorted(rule.required) or None,
-            "min_wrapping_ttl": rule.min_wrapping_s or None,
-            "max_wrapping_ttl": rule.max_wrapping_s or None,
-        }
-        lines = [f"  {name} = {_hcl(value)}" for name, value in settings.items() if value is not None]
-        blocks.append("\n".join([f"path {_hcl(rule.pattern)} {{", *lines, "}"]))
-    return _with_header("\n\n".join(blocks))
+    return _with_header("\n\n".join(map(_render_rule, rules)))
+
+
+def _render_rule(rule: Rule) -> str:
+    settings: dict[str, Any] = {
+        "capabilities": sorted(rule.capabilities | (rule.ignored & _TARGET_CAPABILITIES)),
+        "allowed_parameters": rule.allowed,
+        "denied_parameters": rule.denied or None,
+        "required_parameters": sorted(rule.required) or None,
+        "min_wrapping_ttl": rule.min_wrapping_s or None,
+        "max_wrapping_ttl": rule.max_wrapping_s or None,
+    }
+    lines = [f"  {name} = {_hcl(value)}" for name, value in settings.items() if value is not None]
+    return "\n".join([f"path {_hcl(rule.pattern)} {{", *lines, "}"])
 
 
 def _hcl(value: Any) -> str:

@@ -12,14 +12,12 @@ from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import read_optional
 from holdfast.server.rollback.report import Severity
 
-_EXPIRY_MARGIN_S = 5
+EXPIRY_MARGIN_S = 5
 """Vault does not revoke a certificate that is about to expire."""
 
 
 async def publish_revocations(area: Area) -> None:
-    """Rebuild the CRLs of a PKI mount if they lack an entry, and check the result. A preview has nothing to check."""
-    if area.run.report.dry_run:
-        return
+    """Rebuild the CRLs of a PKI mount if they lack an entry, and check the result."""
     with area.carrying("CRL", "crl"):
         if not await _find_unlisted(area):
             return
@@ -37,7 +35,7 @@ async def _find_unlisted(area: Area) -> dict[str, set[int]]:
     """Return the serial numbers of the unexpired certificates that only Holdfast's CRL lists, by the CRL's path."""
     if (await records.load_settings(area.view())).crl.disabled:
         return {}
-    horizon = area.run.snapshot.runtime.now().timestamp() + _EXPIRY_MARGIN_S
+    horizon = area.run.snapshot.runtime.now().timestamp() + EXPIRY_MARGIN_S
     unlisted = {}
     for issuer_id in (await records.load_index(area.view())).issuers:
         _, issuer = await records.resolve_issuer(area.view(), issuer_id)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from dataclasses import asdict, dataclass, field
 from shlex import quote
@@ -12,6 +13,8 @@ from holdfast.common.migration.findings import Finding, Severity
 __all__ = ["Change", "Finding", "Report", "Severity"]
 
 _LINES_MAX = 100
+_WRITE_S = 0.02
+"""The assumed duration of a write to Vault, with the read that checks it."""
 _TITLES = {
     Severity.NOTE: "Notes",
     Severity.NOT_CARRIED: "Not carried",
@@ -44,6 +47,32 @@ class Report:
     """The cases that the operator has accepted."""
     changes: set[Change] = field(default_factory=set)
     findings: set[Finding] = field(default_factory=set)
+    groups: dict[str, str] = field(default_factory=dict)
+    """For some cases, the name that accepts all those with the same cause."""
+    backup: str = ""
+    """The file with the backup of Vault, if the rollback needs one."""
+    writes: int = 0
+    """The number of requests that change Vault. A preview's is approximate."""
+    duration_s: float = 0
+
+    @property
+    def estimated_s(self) -> int:
+        """For a preview, how long the command takes to compare, to compare again, and to write in sequence."""
+        return math.ceil(2 * self.duration_s + self.writes * _WRITE_S)
+
+    @property
+    def needs_review(self) -> bool:
+        """Whether something is disabled or fails."""
+        return bool(self.select(Severity.WITHHELD) or self.select(Severity.FAILED))
+
+    def is_accepted(self, case: str) -> bool:
+        """Return whether the operator has accepted a case or its group."""
+        return case in self.accepted or self.groups.get(case) in self.accepted
+
+    @property
+    def names_to_accept(self) -> list[str]:
+        """The fewest values of `-accept` that cover the remaining cases."""
+        return sorted({self.groups.get(case, case) for case in self.unaccepted})
 
     def select(self, severity: Severity) -> list[Finding]:
         """Return the findings of one severity, in order."""
@@ -52,7 +81,9 @@ class Report:
     @property
     def unaccepted(self) -> list[str]:
         """The cases that the operator has yet to accept."""
-        return sorted({finding.case for finding in self.findings if finding.case} - self.accepted)
+        return sorted(
+            {finding.case for finding in self.findings if finding.case and not self.is_accepted(finding.case)}
+        )
 
     @property
     def is_incomplete(self) -> bool:
@@ -73,6 +104,9 @@ class Report:
             "already_complete": self.already_complete,
             "snapshot_time": self.snapshot_time,
             "changes": [asdict(change) for change in sorted(self.changes)],
+            "vault_backup": self.backup,
+            "writes": self.writes,
+            "estimated_seconds": self.estimated_s if self.dry_run else None,
             "unaccepted": self.unaccepted,
             "findings": [asdict(finding) for finding in sorted(self.findings)],
         }
@@ -91,7 +125,8 @@ class Report:
                 _section(title, [f"{f'{item.kind} {item.name}'.strip()}: {item.reason}" for item in self.select(level)])
                 for level, title in _TITLES.items()
             ),
-            _section("Correct each case in Vault, or accept it", [f"-accept={quote(c)}" for c in self.unaccepted]),
+            _section("Correct each case in Vault, or accept it", [f"-accept={quote(c)}" for c in self.names_to_accept]),
+            _section("Backup of Vault, before its storage is written", [self.backup] if self.backup else []),
             self._conclude(),
         ]
         return "\n\n".join(filter(None, parts))
@@ -100,7 +135,10 @@ class Report:
         if self.already_complete:
             return "Nothing was changed: this rollback is already complete, and Vault may have newer data."
         if self.dry_run:
-            return "Preview: nothing was changed. The rollback also reports the objects that Vault rejects."
+            return (
+                f"Estimated duration: {self.estimated_s:,} s, with about {self.writes:,} writes to Vault.\n"
+                "Preview: nothing was changed. The rollback also reports the objects that Vault rejects."
+            )
         if self.is_incomplete:
             return "The rollback is incomplete. Correct what failed, and run the command again before you switch."
         return "The rollback is complete."

@@ -45,7 +45,7 @@ class Alternative:
         for index, segment in enumerate(self.canonical.split("/")[: len(segments)]):
             if capture := _CAPTURE.fullmatch(segment):
                 value = "/".join(segments[index:]) if capture[2] else segments[index]
-                names |= {} if value.endswith("*") else {capture[1]: value}
+                names |= {} if value.endswith("*") and not capture[2] else {capture[1]: value}
         return to_pattern(self.canonical, names), to_pattern(self.path, {} if self.via.in_handler else names)
 
 

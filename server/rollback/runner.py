@@ -5,18 +5,23 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import partial
 
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.server.rollback import credentials, exposure, kinds, mounts, network, objects
 from holdfast.server.rollback.area import Area, Run
+from holdfast.server.rollback.backup import Backup
 from holdfast.server.rollback.identity import carry_enforcements, carry_identity
 from holdfast.server.rollback.kv import carry_kv
+from holdfast.server.rollback.namespaces import carry_namespaces, lock_namespaces
+from holdfast.server.rollback.ocsp_responses import compare_ocsp
 from holdfast.server.rollback.pki import carry_pki
 from holdfast.server.rollback.policies import carry_policies
 from holdfast.server.rollback.published_crls import publish_revocations
 from holdfast.server.rollback.report import Report, Severity
+from holdfast.server.rollback.signing_keys import carry_signing_keys, compare_key_sets
 from holdfast.server.rollback.snapshot import Snapshot
 from holdfast.server.rollback.static_roles import carry_static_roles
 from holdfast.server.rollback.target import Target, mark
@@ -46,7 +51,7 @@ _AFTER_OBJECTS: Mapping[str, Sequence[Carry]] = {
 _NEVER_CARRIED = {
     "audit devices and sys/config": "enable or change them in Vault, like the quota settings and lease count quotas",
     "cubbyholes": "an imported token has the contents that it had at the cutover",
-    "identity tokens": "the keys that Holdfast generated, so clients need new tokens, and the issuer of a provider",
+    "identity tokens": "the issuer of a provider, and the access tokens that it issued",
     "one-time values": "lockouts, used SSH passwords and TOTP codes, and AWS nonces are as they were at the cutover",
 }
 
@@ -58,6 +63,7 @@ class Rollback:
     snapshot: Snapshot
     vault: Vault
     target: Target
+    backup: Backup
     ignore_network_rules: bool = False
     progress: Callable[[str], None] = lambda _: None
     accepted: frozenset[str] = frozenset()
@@ -69,20 +75,28 @@ class Rollback:
 
     async def apply(self) -> Report:
         """Bring the target up to date. Every step can be repeated. Raises Unavailable."""
-        await mark(self.snapshot, self.vault, is_complete=False)
         report = await self._run(dry_run=False)
-        if not report.is_incomplete:
+        if not report.is_incomplete and (report.writes or self.target.has_begun):
             await mark(self.snapshot, self.vault, is_complete=True)
         return report
 
     async def _run(self, *, dry_run: bool) -> Report:
+        started_s = self.snapshot.runtime.monotonic()
         report = Report(dry_run=dry_run, snapshot_time=self.snapshot.metadata.created, accepted=self.accepted)
         state = await import_state(self.snapshot.transaction())
         imported_at = datetime.fromisoformat(state.begun) if state.begun else datetime.min.replace(tzinfo=UTC)
         run = Run(
-            self.snapshot, self.vault, self.target.baseline, report, imported_at, self.target.has_begun or not dry_run
+            self.snapshot,
+            self.vault,
+            self.target.baseline,
+            report,
+            imported_at,
+            self.backup,
+            mark_begun=partial(mark, self.snapshot, self.vault, is_complete=False),
+            is_resumed=self.target.has_begun,
+            has_begun=self.target.has_begun or not dry_run,
         )
-        namespaces = await mounts.carry_namespaces(run)
+        namespaces = await carry_namespaces(run)
         await _report_limits(namespaces[0])
         if signs := " and ".join(self.target.signs_of_age):
             reason = f"Vault may be older than the import's snapshot, because it {signs}: restore that snapshot"
@@ -112,12 +126,19 @@ class Rollback:
             await carry_enforcements(namespace)
             for kind in kinds.NAMESPACE:
                 await objects.carry_kind(namespace, kind)
+            await carry_signing_keys(namespace)
             entries = await mounts.list_mounts(namespace)
             for area in areas[namespace.path]:  # Vault does not delete a key that a mount uses
                 await carry_token_key(namespace, area, entries)
             await _delete_removed(
                 namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, *kinds.NAMESPACE)
             )
+        for namespace in () if dry_run else namespaces:
+            self.progress(f"Checking the CRLs, OCSP responses and key sets of /{namespace.path}")
+            await _compare_published(namespace, areas[namespace.path])
+        if dry_run or not report.is_incomplete:  # a repeated run could not enter a locked namespace
+            await lock_namespaces(namespaces)
+        report.duration_s = self.snapshot.runtime.monotonic() - started_s
         return report
 
     def _show(self, report: Report, path: str) -> None:
@@ -142,8 +163,15 @@ async def _carry_contents(area: Area) -> None:
                 await carry(area)
         except objects.Unenforceable as error:
             await mounts.withhold_mount(area, str(error))
-    if key == "pki":  # after its settings, and even if the mount is withheld, because a CRL needs no token
-        await publish_revocations(area)
+
+
+async def _compare_published(namespace: Area, areas: Sequence[Area]) -> None:
+    """Compare what verifiers fetch. That needs no token, so it includes the mounts that are withheld."""
+    for area in areas:
+        if area.mount is not None and area.mount.type == "pki":
+            await publish_revocations(area)
+            await compare_ocsp(area)
+    await compare_key_sets(namespace)
 
 
 async def _delete_removed(area: Area, selected: Sequence[objects.Kind]) -> None:

@@ -181,6 +181,8 @@ class Snapshot:
         route = self._router.route(await self.mounts(scope), request, scope)
         view = self.transaction().view(prefix) if prefix else view_of(self.transaction(), route)
         response = await route.spec.handler(self._context(scope, operation, route), view)
+        if response.data is None and response.raw is not None and response.raw.content_type == "application/json":
+            return dict(msgspec.json.decode(response.raw.body))
         return None if response.data is None else dict(response.data)
 
     def _context(self, scope: Scope, operation: Operation, route: Route) -> HandlerContext:

@@ -40,7 +40,7 @@ class Target:
 async def check_access(vault: Vault) -> str:
     """Check that the address is a Vault's, and the token an orphan root token. Return the token's accessor."""
     try:
-        if "holdfast" in str((await vault.send("GET", "sys/seal-status")).get("version")):
+        if "holdfast" in str((await vault.status()).get("version")):
             raise FailedPrecondition(f"{vault.address} is Holdfast: use Vault's own address, not the load balancer's")
         token = await vault.read("auth/token/lookup-self") or {}
     except Rejected as error:
@@ -60,7 +60,7 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
             "the snapshot is from a replication secondary, which may lack tokens or mounts: take it at the primary,"
             " or promote a DR secondary first"
         )
-    manifest, cluster_id = await stored_manifest(txn), (await vault.send("GET", "sys/seal-status")).get("cluster_id")
+    manifest, cluster_id = await stored_manifest(txn), (await vault.status()).get("cluster_id")
     marker_text = (await vault.read(_MARKER_PATH) or {}).get("policy", "").strip()
     marker = marker_text.splitlines()
     if _cluster_line(snapshot) not in marker:

@@ -15,7 +15,8 @@ from holdfast.core.leases.holders import Holders
 from holdfast.core.leases.revocation_jobs import Job
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.tokens import store
+from holdfast.core.plugin.names import scan
+from holdfast.core.tokens import global_store, store
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.validity import load_valid_token
 from holdfast.server.rollback.area import Area, for_each
@@ -50,6 +51,16 @@ async def carry_tokens(namespace: Area) -> None:
         cause = "they have expired or are revoked in Vault" if was_imported else "Vault cannot import them"
         reason = f"{cause} ({count:,}): their holders must log in again or get new tokens, and lose their cubbyholes"
         namespace.add(Severity.NOT_CARRIED, "tokens", path, reason)
+    await _report_global_keys(namespace)
+
+
+async def _report_global_keys(namespace: Area) -> None:
+    snapshot = namespace.run.snapshot
+    view = global_store.view_of(snapshot.transaction(), namespace.scope)
+    entries = [await store.entry_at(view, token_hash) async for token_hash in scan(view, "id")]
+    if count := sum(entry is not None and not entry.ended(snapshot.runtime.now()) for entry in entries):
+        reason = f"Vault has no access keys ({count:,} with all_regions): their holders must use its API with a token"
+        namespace.add(Severity.NOT_CARRIED, "access keys", store.ACCESS_KEY_PATH, reason)
 
 
 async def _carry_token(namespace: Area, valid: dict[str, TokenEntry], revoked: set[str], accessor: str) -> None:

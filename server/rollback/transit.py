@@ -112,7 +112,7 @@ async def _may_replace(area: Area, name: str, current: Data, hmac_keys: Mapping[
         return True
     if is_imported and current.get("auto_rotate_period"):  # a restarted Vault does this before it has clients
         reason = f"Vault has rotated it since the cutover: whatever it encrypted with its version {latest} is lost"
-        return area.confirm(Severity.OVERWRITTEN, _KIND, name, reason)
+        return area.confirm(Severity.OVERWRITTEN, _KIND, name, reason, group="automatic-rotations")
     reason = "Vault has a version that was created after the cutover: decrypt what depends on it, then delete the key"
     area.add(Severity.FAILED, _KIND, name, reason)
     return False

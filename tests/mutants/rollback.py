@@ -18,7 +18,7 @@ MUTANTS = (
     Mutant(
         "rollback_restores_spent_secret_ids",
         "a used or destroyed secret ID logs in again",
-        Edit("server/rollback/credentials.py", "_destroy_if_spent", "ours is not None and not ours.uses_left", "True"),
+        Edit("server/rollback/secret_ids.py", "_apply_uses", "ours is not None and not ours.uses_left", "True"),
         _test("test_rollback", "spent_uses_and_deleted_mfa_secrets_are_not_restored"),
     ),
     Mutant(

@@ -205,7 +205,7 @@ class Model:
 
     def lose(self, *, is_empty: bool) -> list[Credential]:
         """Return the live credentials that a rollback cannot carry, and expect no more of them."""
-        kinds = ("token", "secret ID", "lease", "password")
+        kinds = ("token", "lease", "password")
         lost = [i for i in self.credentials if i.kind in kinds and not i.is_revoked and (is_empty or i.origin == 2)]
         for item in lost:
             item.details["is_lost"] = True

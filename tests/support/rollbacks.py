@@ -15,6 +15,7 @@ from support.vault_snapshots import RaftVault
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable
+from holdfast.server.rollback.backup import Backup, default_file
 from holdfast.server.rollback.report import Report
 from holdfast.server.rollback.runner import Rollback
 from holdfast.server.rollback.snapshot import Snapshot, root_key_from_shares
@@ -80,6 +81,7 @@ class SavedCluster:
         writes: float = float("inf"),
         accepted: Iterable[str] = (),
         seen: set[str] | None = None,
+        backup: Path | None = None,
     ) -> Report:
         """Run one pass in this process. Raises Unavailable after `writes` writes, or one that is not in `seen`."""
 
@@ -88,7 +90,8 @@ class SavedCluster:
             snapshot = Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
             try:
                 target = await verify_target(snapshot, client, is_empty=is_empty)
-                rollback = Rollback(snapshot, client, target, accepted=frozenset(accepted))
+                saved = Backup(client, backup or await default_file(self.file, snapshot, client))
+                rollback = Rollback(snapshot, client, target, saved, accepted=frozenset(accepted))
                 return await (rollback.preview() if dry_run else rollback.apply())
             finally:
                 await asyncio.get_running_loop().shutdown_default_executor()

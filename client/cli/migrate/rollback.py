@@ -47,6 +47,12 @@ def deactivate(app: App, *, yes: bool) -> None:
     metavar="FILE",
     help="A node's configuration, to decrypt the snapshot with a seal provider instead of key shares.",
 )
+@click.option(
+    "--vault-backup",
+    type=click.Path(),
+    metavar="FILE",
+    help="An existing backup of Vault, or where to save its Raft snapshot. Default: beside Holdfast's snapshot.",
+)
 @click.option("--dry-run", is_flag=True, help="Compare Vault with the snapshot and show the report. Change nothing.")
 @click.option("--accept-findings", is_flag=True, help="Proceed although the preview has disabled or failed objects.")
 @click.option(
@@ -66,8 +72,9 @@ def rollback(app: App, /, file: str, **flags: Any) -> None:
     old data, or a new one. VAULT_TOKEN must be an orphan root token of it. No Holdfast cluster is contacted, but the
     server must be installed here. Follow the migration guide: the order of the steps matters.
 
-    The command prompts for Holdfast's key shares. Without a terminal, it reads them from standard input. No plaintext
-    is written to disk. After an interruption, run the same command again.
+    The command prompts once for Holdfast's unseal keys, then asks about each finding and offers to retry. Without a
+    terminal, it reads the keys from standard input. No plaintext is written to disk. After an interruption, run the
+    same command again.
 
     \b
     Exit codes:

@@ -103,6 +103,17 @@ def _objects_of(client: Client, step: Step) -> Iterator[tuple[str, str]]:
         mount = _common_folder(step.path, step.names[0])
         path = mount + step.path.removeprefix(mount).removeprefix("import/")
         yield path, "" if _NOT_COMPARED.search(step.path) else _describe_object(client, path, step)
+        if "import/oidc/key/" in step.path and step.kind == "OIDC key":
+            yield from _signing_keys_of(step)
+
+
+def _signing_keys_of(step: Step) -> Iterator[tuple[str, str]]:
+    """Yield the key pairs of a named key, each with its role."""
+    base, _, name = step.path.rpartition("import/oidc/key/")
+    keys = [(step.data[role], role) for role in ("signing_key", "next_signing_key") if step.data.get(role)]
+    keys += [(retired["key"], "") for retired in step.data["retired_keys"]]
+    for jwk, role in keys:
+        yield f"{base}oidc/signing-key/{name}/{jwk['kid']}", role
 
 
 def _describe_object(client: Client, path: str, step: Step) -> str:

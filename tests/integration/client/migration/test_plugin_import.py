@@ -177,7 +177,7 @@ def test_missing_files_lose_no_data(source):
 
 
 @pytest.mark.exhaustive
-def test_rollback_carries_connections_and_keeps_unchanged_mounts(source, tmp_path):
+def test_rollback_copies_back_connections_and_plugin_records(source, tmp_path):
     vault, database = source.vault, source.database
     vault.write("sys/mounts/changed", type=SECRETS)
     with running_cluster(1, source.settings) as running, follower(running, running.token) as api:
@@ -190,7 +190,8 @@ def test_rollback_carries_connections_and_keeps_unchanged_mounts(source, tmp_pat
         saved, key = SavedCluster.of(running, tmp_path / "final.hfsnap"), database.users["keyed"]["public_key"]
     ended = saved.command(vault, *saved.accept_flags(vault))
     assert "The rollback is complete" in ended.out, ended
-    assert vault.request("GET", "changed/creds/r", token=source.token).status_code == 403
+    assert vault.request("GET", "changed/creds/r", token=source.token).ok
+    assert vault.read("changed/data/a") == {"b": "c"}
     assert vault.read("db/config/c")["connection_details"]["api_token"] == "new"
     assert database.users["keyed"]["public_key"] == key
     use_everything(vault, source, 1)

@@ -228,7 +228,7 @@ def test_templates_and_memberships_use_vaults_identifiers(returned: Returned) ->
 
 def test_spent_uses_and_deleted_mfa_secrets_are_not_restored(returned: Returned) -> None:
     vault, held = returned.vault, returned.held
-    assert not vault.request("POST", "auth/approle/login", held["login"], token="").ok
+    assert [vault.request("POST", "auth/approle/login", held["login"], token="").ok for _ in range(2)] == [True, False]
     assert not vault.request("GET", "secret/data/open", token=held["tokens"]["limited"]).ok
     enrolment = {"method_id": held["method"], "entity_id": held["entities"]["ann"]}
     assert vault.write("identity/mfa/method/totp/admin-generate", **enrolment)["data"]["url"]  # only without a secret

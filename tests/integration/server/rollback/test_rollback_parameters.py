@@ -9,6 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 import pytest
+import requests
 from support.rollbacks import SavedCluster
 from support.running import running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
@@ -52,10 +53,19 @@ def hide_parameters(vault: RaftVault) -> Iterator[RaftVault]:
             def parse(body: bytes) -> Any:
                 return json.loads(body or b"{}", object_hook=lambda data: {n: data[n] for n in data.keys() - hidden})
 
-            sent = parse(self.rfile.read(int(self.headers.get("Content-Length", 0))))
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            is_ocsp = self.path.endswith("/ocsp")
             with contextlib.closing(Api(vault.url, vault.token)) as api:
-                response = api.request(self.command, self.path.removeprefix("/v1/"), sent or None)
-            body = json.dumps(parse(response.content)).encode() if response.content else b""
+                path = self.path.removeprefix("/v1/")
+                if is_ocsp:
+                    with requests.Session() as session:
+                        session.trust_env = False
+                        response = session.post(vault.url + self.path, body, headers=dict(self.headers))
+                else:
+                    response = api.request(self.command, path, parse(body) or None)
+            body = response.content
+            if body and not is_ocsp:
+                body = json.dumps(parse(body)).encode()
             self.send_response_only(response.status_code)
             self.send_header("Content-Length", str(len(body)))
             self.send_header("Connection", "close")

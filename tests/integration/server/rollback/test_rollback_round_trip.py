@@ -34,8 +34,6 @@ def assert_reported(lost: list[Credential], report: dict[str, list[dict[str, str
             assert ("lease", item.details["lease_id"]) in named
         elif item.kind == "token":
             assert any(kind == "tokens" and name.startswith("auth/token/create") for kind, name in named)
-        elif item.kind == "secret ID":
-            assert ("secret IDs", "auth/approle/role/app") in named
         elif item.origin == 2:
             assert ("user", f"auth/userpass/users/{item.details['name']}") in named
 
