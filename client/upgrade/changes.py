@@ -46,7 +46,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change(
             "Redis and Valkey",
             checks.redis_connections,
-            "Grant +acl|save +info, so that changes survive a restart.",
+            "Grant +acl|save +info, or -acl|save if the ACL file is read-only.",
         ),
         Change("rotation windows", "the schedule of each secret and static role"),
         Change("rotation metrics", _DEPLOYMENT),

@@ -7,6 +7,7 @@ import hashlib
 import re
 import socket
 import ssl
+from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
@@ -36,45 +37,16 @@ _FAILURES = (redis.RedisError, OSError, ValueError)
 _NO_ACL_FILE = "not configured to use an ACL file"
 """The servers have no error code for this."""
 
+_CONNECTION_LOST = "the connection to the database was lost: check that the server is healthy"
+
 _OTHER_NODES = re.compile(rb"^(role:(?!master)|connected_slaves:[1-9]|cluster_enabled:1)", re.MULTILINE)
 
+_Deleted = deque[tuple[str, str]]
+"""The address and name of recently deleted users. It explains why a repeated revocation finds no user."""
+
+_DELETED_MAX = 10_000
+
 log = structlog.stdlib.get_logger(__name__)
-
-
-class _AclFiles:
-    """Saves users to the servers' ACL files, so that a restart does not undo a change.
-
-    A server reports a read-only file like a full disk. A file counts as read-only until a save has succeeded.
-    """
-
-    def __init__(self) -> None:
-        self._writable: set[str] = set()
-
-    def save(self, connection: Any) -> HoldfastError | None:
-        """Log a failure, and return it if the file may hold users from an earlier save."""
-        server = _address(connection)
-        failure: HoldfastError | None = None
-        try:
-            connection.send_command("ACL", "SAVE")
-            connection.read_response()
-        except redis.exceptions.NoPermissionError:
-            pass
-        except redis.ResponseError as error:
-            if _NO_ACL_FILE in str(error):
-                return None
-            if server in self._writable:
-                failure = FailedPrecondition(
-                    "the database cannot write its ACL file: see its log. If the file is meant to be read-only, add"
-                    " -acl|save to the connection's user"
-                )
-        except _FAILURES:
-            failure = Unavailable("the connection to the database was lost: check that the server is healthy")
-        else:
-            self._writable.add(server)
-            return None
-        remedy = "to keep changes across a restart, make the ACL file writable and grant +acl|save to the engine's user"
-        log.warning("database_acl_not_saved", server=server, message=failure.message if failure else remedy)
-        return failure
 
 
 class RedisDriver:
@@ -90,7 +62,7 @@ class RedisDriver:
 
     def __init__(self) -> None:
         self._threads = Threads()
-        self._files = _AclFiles()
+        self._deleted: _Deleted = deque(maxlen=_DELETED_MAX)
 
     def check(self, config: Config) -> None:
         _tls_context(_parse_server(config), config)
@@ -115,7 +87,7 @@ class RedisDriver:
         await self._threads(_verify, config, until)
 
     async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
-        await self._threads(_create, self._files, config, user, until)
+        await self._threads(_create, self._deleted, config, user, until)
 
     async def set_password(
         self,
@@ -125,7 +97,7 @@ class RedisDriver:
         statements: Sequence[str],  # noqa: ARG002
         until: Deadline,
     ) -> None:
-        await self._threads(_set_password, self._files, config, username, password, until)
+        await self._threads(_set_password, config, username, password, until)
 
     async def set_expiration(
         self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline
@@ -135,7 +107,7 @@ class RedisDriver:
     async def delete(
         self, config: Config, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        return await self._threads(_delete, self._files, config, list(users), until)
+        return await self._threads(_delete, self._deleted, config, list(users), until)
 
 
 DRIVER = RedisDriver()
@@ -197,45 +169,102 @@ def _parse_rules(statements: Sequence[str]) -> Sequence[str]:
 
 
 def _verify(config: Config, until: Deadline) -> None:
-    connection: Any
-    with _connect(config, until) as connection, contextlib.suppress(*_FAILURES):  # INFO is not a required permission
-        connection.send_command("INFO")
-        if isinstance(info := connection.read_response(), bytes) and _OTHER_NODES.search(info):
+    with _connect(config, until) as connection, contextlib.suppress(Unavailable):
+        if _has_other_nodes(connection):
             message = "users are created and revoked on this server only, not on its replicas, primary or cluster peers"
             log.warning("database_has_other_nodes", server=_address(connection), message=message)
 
 
-def _create(files: _AclFiles, config: Config, user: NewUser, until: Deadline) -> None:
+def _create(deleted: _Deleted, config: Config, user: NewUser, until: Deadline) -> None:
     with _connect(config, until) as connection:
         # SETUSER would add to an existing user, whom the revocation would then delete.
         if config.username_template and _exists(connection, user.name, until):
             raise NothingDone(FailedPrecondition("the user already exists: add {{random 20}} to username_template"))
+        with contextlib.suppress(ValueError):  # a template may reuse a name
+            deleted.remove((_address(connection), user.name))
         _acl(connection, until, "SETUSER", user.name, "ON", _hash_rule(user.password), *_parse_rules(user.statements))
-        files.save(connection)
+        _save(connection)
 
 
-def _set_password(files: _AclFiles, config: Config, username: str, password: str, until: Deadline) -> None:
+def _set_password(config: Config, username: str, password: str, until: Deadline) -> None:
     with _connect(config, until) as connection:
         if not _exists(connection, username, until):
             raise NothingDone(FailedPrecondition("the database has no user with this name: create the user first"))
         _acl(connection, until, "SETUSER", username, "RESETPASS", _hash_rule(password))
-        files.save(connection)
+        _save(connection)
 
 
-def _delete(files: _AclFiles, config: Config, names: Sequence[str], until: Deadline) -> dict[str, HoldfastError | None]:
+def _delete(
+    deleted: _Deleted, config: Config, names: Sequence[str], until: Deadline
+) -> dict[str, HoldfastError | None]:
     outcomes: dict[str, HoldfastError | None] = {}
     with _connect(config, until) as connection:
         for name in names:
             try:
-                _acl(connection, until, "DELUSER", name)  # the server also closes the user's connections
+                _delete_user(deleted, connection, name, until)
                 outcomes[name] = None
             except NothingDone as nothing:
                 outcomes[name] = nothing.error
             except Unavailable as error:
                 outcomes[name] = error
                 return {name: outcome or error for name, outcome in outcomes.items()}  # nothing was saved
-        unsaved = files.save(connection)
+        unsaved = _save(connection)
     return {name: outcome or unsaved for name, outcome in outcomes.items()}
+
+
+def _delete_user(deleted: _Deleted, connection: _Connection, name: str, until: Deadline) -> None:
+    """Users are not replicated, so one that is missing here may exist on the node that had this address before."""
+    user = _address(connection), name
+    existed = _acl(connection, until, "DELUSER", name)  # the server also closes the user's connections
+    if user in deleted:
+        return
+    if existed:
+        deleted.append(user)
+    elif _has_other_nodes(connection):
+        problem = (
+            "the user is not on this server, but may be on its primary, replicas or cluster peers: point the connection"
+            " at the node that has it, or delete it on every node and force the revocation"
+        )
+        log.warning("database_user_not_found", server=_address(connection), message=problem)
+        raise NothingDone(FailedPrecondition(problem))
+
+
+def _has_other_nodes(connection: Any) -> bool:
+    try:
+        connection.send_command("INFO")
+        info = connection.read_response()
+    except redis.ResponseError:  # INFO is not a required permission
+        return False
+    except _FAILURES:
+        raise Unavailable(_CONNECTION_LOST) from None
+    return isinstance(info, bytes) and _OTHER_NODES.search(info) is not None
+
+
+def _save(connection: Any) -> HoldfastError | None:
+    """Save the ACL file. Log a failure, and return it if a restart could bring back a deleted user.
+
+    A server reports a read-only file like a full disk, so only a denied ACL SAVE declares the file read-only.
+    """
+    failure: HoldfastError | None = None
+    try:
+        connection.send_command("ACL", "SAVE")
+        connection.read_response()
+    except redis.exceptions.NoPermissionError:
+        pass
+    except redis.ResponseError as error:
+        if _NO_ACL_FILE in str(error):
+            return None
+        failure = FailedPrecondition(
+            "the database cannot write its ACL file: see its log. If the file is meant to be read-only, add"
+            " -acl|save to the connection's user"
+        )
+    except _FAILURES:
+        failure = Unavailable(_CONNECTION_LOST)
+    else:
+        return None
+    remedy = "to keep changes across a restart, make the ACL file writable and grant +acl|save to the engine's user"
+    log.warning("database_acl_not_saved", server=_address(connection), message=failure.message if failure else remedy)
+    return failure
 
 
 def _address(connection: _Connection) -> str:
@@ -265,7 +294,7 @@ def _acl(connection: Any, until: Deadline, subcommand: str, *arguments: str) -> 
     except redis.ResponseError:
         remedy = "check the role's ACL rules, and that the server offers the ACL command"
     except _FAILURES:
-        raise Unavailable("the connection to the database was lost: check that the server is healthy") from None
+        raise Unavailable(_CONNECTION_LOST) from None
     raise NothingDone(FailedPrecondition(f"the database rejected ACL {subcommand}: {remedy}"))
 
 

@@ -287,11 +287,12 @@ async def test_valkey_changes_survive_a_restart(tmp_path: Path) -> None:
         assert not server.logs_in(ADMIN, PASSWORD)
 
 
-async def test_valkey_revocation_fails_until_it_is_saved(tmp_path: Path) -> None:
+async def test_valkey_revocation_fails_until_it_is_saved(tmp_path: Path, valkey: Valkey) -> None:
     directory = tmp_path / "present"
     directory.mkdir()
     with valkey_server(directory / "acl") as server:
         rig = await start(server)
+        server.admin.replicaof("127.0.0.1", valkey.port)  # where a retry must know that it has deleted the user
         name, _, lease_id = await issue(rig)
         hidden = directory.rename(tmp_path / "hidden")
         with pytest.raises(FailedPrecondition, match="failed to revoke"):
@@ -299,18 +300,36 @@ async def test_valkey_revocation_fails_until_it_is_saved(tmp_path: Path) -> None
         hidden.rename(directory)
         await rig.jobs.expire_leases()
         assert name not in (directory / "acl").read_text()
+        await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
-async def test_valkey_revocation_succeeds_if_the_acl_file_was_never_writable(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("holdfast.engines.database.redis.DRIVER._files._writable", set())  # a port may be reused
+async def test_valkey_acl_file_is_read_only_only_if_saving_is_denied(tmp_path: Path) -> None:
     directory = tmp_path / "present"
     directory.mkdir()
     with valkey_server(directory / "acl") as server:
         directory.rename(tmp_path / "hidden")
         rig = await start(server)
         name, password, lease_id = await issue(rig)
-        await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+        with pytest.raises(FailedPrecondition, match="failed to revoke"):
+            await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
         assert not server.logs_in(name, password)
+        server.admin.execute_command("ACL", "SETUSER", ADMIN, "-acl|save")
+        await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+
+
+async def test_valkey_revocation_fails_at_a_node_that_never_had_the_user(valkey: Valkey) -> None:
+    with valkey_server() as replica:
+        replica.admin.replicaof("127.0.0.1", valkey.port)
+        rig = await start(valkey)
+        name, password, lease_id = await issue(rig)
+        login = {"tls": False, "password": PASSWORD}
+        await rig.ask("update", "database/config/db", {"port": replica.port, **login})
+        with pytest.raises(FailedPrecondition, match="failed to revoke"):
+            await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+        assert valkey.logs_in(name, password)
+        await rig.ask("update", "database/config/db", {"port": valkey.port, **login})
+        await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+        assert not valkey.logs_in(name, password)
 
 
 async def test_valkey_replica_is_reported(valkey: Valkey) -> None:
