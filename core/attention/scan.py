@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
@@ -42,6 +42,25 @@ class Scan:
                 yield name, await self._inspect(txn, view, name)
         else:
             yield "", await self._inspect(txn, view, "")
+
+    async def run_on(self, txn: Transaction, names: Sequence[str]) -> AsyncGenerator[tuple[str, list[Item]], None]:
+        """Yield the name and the items of each of these records."""
+        view = txn.view(self.storage_prefix)
+        for name in names:
+            yield name, await self._inspect(txn, view, name)
+
+    async def find_candidates(self, txn: Transaction) -> list[str]:
+        """Return the names of the records that `RecordCheck.is_candidate` accepts, or fails on."""
+        is_candidate = self.check.is_candidate
+        assert is_candidate is not None
+
+        async def flag(_context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
+            record = await view.get(self.check.path + name)
+            if record is not None and is_candidate(record):
+                yield Item(_WHOLE_MOUNT, Reason.UNCHECKED)
+
+        scan = replace(self, check=replace(self.check, inspect=flag))
+        return [name async for name, items in scan.run(txn) if items]
 
     async def _inspect(self, txn: Transaction, view: StorageView, name: str) -> list[Item]:
         """Check one record. A failure becomes an item, so that it hides neither itself nor the other records."""

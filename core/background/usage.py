@@ -2,14 +2,15 @@
 
 A scrape only reads the latest result. The survey counts storage keys without decrypting them where it can, and pauses
 after about a millisecond of work. Counters that every write maintains were rejected: they would make unrelated writes
-conflict, and older releases would not update them.
+conflict, and older releases would not update them. Counts, and the records that may need attention, are kept for as
+long as their folder is unchanged.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import structlog
@@ -17,6 +18,7 @@ import structlog
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.attention.scan import MountChecks, Scan, lease_scans
+from holdfast.core.background.folder_cache import FolderCache
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.throttle import REST_S
 from holdfast.core.identity import identity_prefix
@@ -97,6 +99,7 @@ class UsageSurvey:
         self._reports = {name: hooks.usage for name, hooks in hooks_by_type(engines).items() if hooks.usage}
         self._barrier = barrier
         self._index = index
+        self._cache = FolderCache(consensus, index)
         self._runtime = runtime
         self._interval_s = interval_s
         self._latest: Usage | None = None
@@ -135,12 +138,20 @@ class UsageSurvey:
                 if mount.kind is Kind.SECRET and mount.type in self._reports:
                     await self._survey_mount(reader, mount.type, mount.records(scope), usage)
                 await self._count_items(reader, mount.type, self._checks.scans(system, scope, path, mount), usage)
+        self._cache.drop_unused()
         return usage
+
+    async def _start(self, reader: _PacedReader, scan: Scan) -> AsyncIterator[tuple[str, list[attention.Item]]]:
+        txn = Transaction(reader, self._barrier())
+        if scan.check.is_candidate is None:
+            return scan.run(txn)
+        folder = txn.physical(f"{scan.storage_prefix}/{scan.check.path.removesuffix('/')}")
+        return scan.run_on(txn, await self._cache.get(folder, scan.number, lambda: scan.find_candidates(txn)))
 
     async def _count_items(self, reader: _PacedReader, engine_type: str, scans: Sequence[Scan], usage: Usage) -> None:
         problem = ""
         for scan in scans:
-            async for _, items in scan.run(Transaction(reader, self._barrier())):
+            async for _, items in await self._start(reader, scan):
                 for item in items:
                     usage.attention_items[item.subject.kind, item.reason] += 1
                     if item.reason is Reason.UNCHECKED:
@@ -163,7 +174,8 @@ class UsageSurvey:
             _note_incomplete(usage, engine_type, type(error).__name__)
 
     async def _count(self, reader: _PacedReader, folder: str) -> int:
-        return await reader.count(self._barrier().physical(folder))
+        key = self._barrier().physical(folder)
+        return await self._cache.get(key, "count", lambda: reader.count(key))
 
 
 def _measure_of(item: attention.Item) -> Measure | None:

@@ -116,6 +116,11 @@ class RecordCheck:
     """Takes a record's name within the folder, or "" for a single record. The record may not exist."""
     applies: Callable[[Mapping[str, str]], bool] = lambda _options: True
     """Takes a mount's options."""
+    is_candidate: Callable[[bytes], bool] | None = None
+    """For a large folder: whether a record could ever have an item, at any time and whatever other records hold.
+
+    The gauges then skip the other records until the folder changes.
+    """
 
 
 def check_records(

@@ -42,6 +42,13 @@ async def inspect_secret(context: AttentionContext, view: StorageView, path: str
             yield item
 
 
+def has_expiry(record: bytes) -> bool:
+    """Return whether a secret's current version has an expiry or a scheduled deletion."""
+    secret = decode_secret(record)
+    version = None if secret is None else secret.version(0)
+    return version is not None and bool(version.attributes.expires or version.deletion)
+
+
 def _subject(path: str) -> Subject:
     return Subject.listed(Kind.SECRET, f"metadata/{path}")
 

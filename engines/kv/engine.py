@@ -27,7 +27,7 @@ from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
-from holdfast.engines.kv.attention import inspect_rotation, inspect_secret
+from holdfast.engines.kv.attention import has_expiry, inspect_rotation, inspect_secret
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
@@ -116,7 +116,9 @@ class KvEngine:
     help = "Versioned secrets, compatible with Vault's KV version 2."
     attention = (
         RecordCheck("rotation/", inspect_rotation),
-        RecordCheck("meta/", inspect_secret, applies=lambda options: _version_of(options) != PLAIN),
+        RecordCheck(
+            "meta/", inspect_secret, applies=lambda options: _version_of(options) != PLAIN, is_candidate=has_expiry
+        ),
     )
     period_s = PERIOD_S
     work_folders = (DUE, PURGE)

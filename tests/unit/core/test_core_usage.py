@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -223,3 +224,28 @@ async def test_secrets_are_counted_in_short_steps(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(survey_module, "asyncio", type("Asyncio", (), {"sleep": staticmethod(pause)}))
     assert (await rig.usage()).reported[Measure.SECRETS, "kv"] == 1500
     assert max(steps) <= 1.25 * KEYS_PER_PAUSE < sum(steps) / 2
+
+
+async def test_unchanged_secrets_are_not_read_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = Rig()
+    node = await rig.node.bootstrap()
+    for number in range(50):
+        await node.ask("update", f"secret/data/{number}/app", {"text": "one"})
+    await rig.usage()
+    spies = {name: AsyncMock(wraps=getattr(node.consensus, name)) for name in ("get", "children")}
+    for name, spy in spies.items():
+        monkeypatch.setattr(node.consensus, name, spy)
+    assert (await rig.usage()).reported[Measure.SECRETS, "kv"] == 50
+    assert sum(spy.call_count for spy in spies.values()) < 25
+
+
+async def test_survey_notices_a_write_and_then_the_passage_of_time() -> None:
+    rig = Rig()
+    node = await rig.node.bootstrap()
+    await rig.usage()
+    await node.ask("update", "secret/metadata/team/app", {"delete_version_after": 90 * DAY_S})
+    await node.ask("update", "secret/data/team/app", {"text": "one"})
+    usage = await rig.usage()
+    assert usage.reported[Measure.SECRETS, "kv"] == 1
+    assert not usage.attention_items
+    assert (await rig.usage(70 * DAY_S)).attention_items == {("secret", "expiring"): 1}
