@@ -19,6 +19,7 @@ from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
+from holdfast.core.mounts.moved_keys import former_paths_after_move
 from holdfast.core.mounts.moved_policies import warn_about_denials
 from holdfast.core.mounts.moved_rules import copy_rules
 from holdfast.core.mounts.paths import split
@@ -547,7 +548,9 @@ async def _move(ctx: HandlerContext, view: StorageView) -> Response:
     await ctx.authorize(_DISABLE[mount.kind], {"path": old_name})
     await ctx.authorize(_ENABLE[mount.kind], {"path": new_name}, parameters={"type": mount.type_name})
     _check_path_available(MountTable(mounts), target)
-    _store_table(view, table, {**mounts, target: msgspec.structs.replace(mount, unused=False, was_moved=True)})
+    former_paths = former_paths_after_move(mount, source, target)
+    moved = msgspec.structs.replace(mount, unused=False, was_moved=True, former_paths=former_paths)
+    _store_table(view, table, {**mounts, target: moved})
     warnings = []
     if isinstance(view, View):  # there are no rules or policies outside a node
         warnings += await copy_rules(ctx, transaction_of(view), source, target)

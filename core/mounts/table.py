@@ -142,6 +142,8 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Set if `type` is BINARY_TYPE. Requires feature level 3."""
     was_moved: bool = False
     """Tells lease count quotas to look for leases under other paths. Releases up to 0.4.0 do not set or keep it."""
+    former_paths: tuple[str, ...] = ()
+    """Where a transit mount was before (`moved_keys.py`). Releases up to 0.4.0 do not set or keep it."""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""
@@ -190,6 +192,11 @@ class MountTable:
     def path_by_uuid(self) -> Mapping[str, str]:
         """The paths of all mounts, by UUID."""
         return {mount.uuid: path for path, mount in self._mounts.items()}
+
+    @cached_property
+    def with_former_paths(self) -> Mapping[str, Mount]:
+        """The mounts that have former paths, by their current path."""
+        return {path: mount for path, mount in self._mounts.items() if mount.former_paths}
 
     @property
     def mounts(self) -> Mapping[str, Mount]:

@@ -8,7 +8,7 @@ It runs in the request's own transaction, so every record that it depends on is 
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Awaitable, Container, Mapping
+from collections.abc import Awaitable, Container, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
@@ -23,7 +23,9 @@ from holdfast.core.drill import check_not_drill
 from holdfast.core.identity import with_identity
 from holdfast.core.imports.access import check_import_operation, check_importer
 from holdfast.core.imports.state import Phase, import_state
+from holdfast.core.mounts.moved_keys import follow_moves
 from holdfast.core.mounts.router import MatchedPath, Route, Router
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, api_lock
 from holdfast.core.namespaces.table import stored_namespaces
@@ -54,6 +56,7 @@ from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
     HoldfastError,
+    InvalidArgument,
     NotFound,
     PermissionDenied,
     Unauthenticated,
@@ -490,7 +493,54 @@ class Admission:
     async def run_subrequest(
         self, target: Target, token: AuthenticatedToken, request: Request, place: NamespacePath
     ) -> Response:
-        """Authorize and run a read-only request in the transaction of `target`, without auditing it."""
+        """Authorize and run a read-only request in the transaction of `target`. The caller audits it.
+
+        It follows a moved transit mount, if the token is allowed both the named path and the current one.
+        """
+        try:
+            return await self._run_at(target, token, request, place)
+        except (InvalidArgument, NotFound) as failure:
+            send = partial(self._run_moved, target, token, request, place.scope)
+            return await follow_moves(await mount_table(target.txn, place.scope), place.path, failure, send)
+
+    async def _run_moved(
+        self,
+        target: Target,
+        token: AuthenticatedToken,
+        request: Request,
+        scope: Scope,
+        mount_path: str,
+        inner: str,
+        former_paths: Sequence[str],
+    ) -> Response:
+        """Run and audit a subrequest at a mount's current path, unless a rule for a former path denies it."""
+        place = NamespacePath(scope, mount_path + inner)
+        moved = msgspec.structs.replace(request, path=place.path)
+        try:
+            if isinstance(found := await self._find(target.call, target.txn, place, request.operation), HoldfastError):
+                raise found
+            for former in former_paths:
+                await self._check_former_policies(target.txn, token, request, NamespacePath(scope, former + inner))
+                if target.is_guarded:
+                    await self._check_network(target, former + inner, msgspec.structs.replace(found, mount_path=former))
+            response = await self._run_at(target, token, moved, place)
+        except HoldfastError as error:
+            await target.call.trail.note_subrequest(moved, place, error)
+            raise
+        await target.call.trail.note_subrequest(moved, place, response)
+        return response
+
+    async def _check_former_policies(
+        self, txn: Transaction, token: AuthenticatedToken, request: Request, place: NamespacePath
+    ) -> None:
+        access = access_request(request, place, token, request.operation, self.runtime.now())
+        decision = await self.policy.decide(txn, token, access)
+        if not decision.allowed and (place.path == request.path or decision.reason not in NOT_GRANTED):
+            raise PermissionDenied("permission denied: a policy restricts a former path of the key's mount")
+
+    async def _run_at(
+        self, target: Target, token: AuthenticatedToken, request: Request, place: NamespacePath
+    ) -> Response:
         txn, operation = target.txn, request.operation
         access = access_request(request, place, token, operation, self.runtime.now())
         if not (decision := await self._check_policies(txn, token, access)).allowed:

@@ -17,6 +17,7 @@ from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.requests import ProviderRequest
 from holdfast.cluster.seal.records import decode_config
+from holdfast.core.mounts.moved_keys import follow_moves
 from holdfast.core.mounts.router import Route, Router, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.system import system_mounts
@@ -207,7 +208,13 @@ class Snapshot:
     async def _subrequest(
         self, scope: Scope, operation: Operation, path: str, data: Mapping[str, Any]
     ) -> Mapping[str, Any]:
-        return await self._handle(scope, operation, path, data) or {}
+        async def send(mount_path: str, inner: str, _former_paths: Sequence[str]) -> Mapping[str, Any]:
+            return await self._handle(scope, operation, mount_path + inner, data) or {}
+
+        try:
+            return await self._handle(scope, operation, path, data) or {}
+        except (InvalidArgument, NotFound) as failure:
+            return await follow_moves(await self.mounts(scope), path, failure, send)
 
     def close(self) -> None:
         """Discard the keys."""

@@ -206,3 +206,56 @@ async def test_warning_names_the_cause_if_a_version_is_too_large_for_a_key() -> 
     await node.ask("update", "secret/data/large", {"text": "x" * 800_000})
     (warning,) = (await node.respond("update", "secret/metadata/large", {"key": "transit/new"})).warnings
     assert "bytes" in warning
+
+
+async def move_transit_twice(node: CoreNode) -> None:
+    await node.ask("update", "sys/remount", {"from": "transit", "to": "interim"})
+    await node.ask("update", "sys/remount", {"from": "interim", "to": "team/keys"})
+
+
+async def test_key_follows_its_mount() -> None:
+    node = await new_node()
+    await schedule(node, node.token)
+    await move_transit_twice(node)
+    assert await read_app_secret(node) == {"value": "one"}
+    assert await run_rotation(node) == ""
+    await node.ask("update", "secret/metadata/app", {"key": "team/keys/old"})
+    assert await version_keys(node) == ["team/keys/old"] * 2
+    with pytest.raises(NotFound):
+        await node.ask("update", "transit/encrypt/old", {"plaintext": "YQ=="})
+
+
+async def test_version_stays_readable_when_another_mount_takes_the_keys_path() -> None:
+    node = await new_node()
+    await move_transit_twice(node)
+    for path, data in {"sys/mounts/transit": {"type": "transit"}, "transit/keys/old": {}}.items():
+        await node.ask("update", path, data)
+        assert await read_app_secret(node) == {"value": "one"}
+
+
+@pytest.mark.parametrize(
+    ("mount", "capability"),
+    [("transit", "deny"), ("interim", "deny"), ("team/keys", "deny"), ("transit", "read"), ("team/keys", "read")],
+)
+async def test_following_a_key_bypasses_no_policy(mount: str, capability: str) -> None:
+    node = await new_node()
+    token = await grant(node)
+    await move_transit_twice(node)
+    rules = {f"{path}/*": {"capabilities": ["read", "update"]} for path in ("secret", "transit", "team/keys")}
+    await node.ask("update", "sys/policies/acl/user", {"policy": json.dumps({"path": rules})})
+    await node.ask("read", "secret/data/app", token=token)
+    rules[f"{mount}/decrypt/old"] = {"capabilities": [capability]}
+    await node.ask("update", "sys/policies/acl/user", {"policy": json.dumps({"path": rules})})
+    with pytest.raises(PermissionDenied):
+        await node.ask("read", "secret/data/app", token=token)
+
+
+@pytest.mark.parametrize("path", ["transit/", "transit/old", "interim/", "team/keys/"])
+async def test_following_a_key_bypasses_no_network_rule(path: str) -> None:
+    node = await new_node()
+    await move_transit_twice(node)
+    rule = {"path": path, "cidrs": ["10.1.0.0/16"], "mode": "enforced"}
+    await node.ask("update", "sys/network-rules/rule/keys", rule, remote_address=ADDRESS)
+    await node.ask("read", "secret/data/app", remote_address=ADDRESS)
+    with pytest.raises(PermissionDenied):
+        await node.ask("read", "secret/data/app", remote_address="192.0.2.1:1000")
