@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
@@ -18,6 +17,7 @@ from holdfast.core.dry_run.engine import DryRunEngine
 from holdfast.core.identity.mfa.logins import mfa_mounts
 from holdfast.core.imports.engine import ImportEngine
 from holdfast.core.leases.engine import lease_mounts
+from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.leases.unmounting import SecondariesNeed, Unmounter
 from holdfast.core.logins.engine import lockout_mounts
 from holdfast.core.mounts.diagnostics import Diagnostics
@@ -93,13 +93,9 @@ class Guards:
     check_side_effects: Callable[[], None] = field(default=lambda: None)
     """Raises Unavailable while this cluster must not change external systems."""
     secondaries_need: SecondariesNeed = field(default=lambda _mounts, _removed_at: False)
+    other_clusters: Callable[[], OtherClusters | None] = field(default=lambda: None)
     waited_s: Callable[[], float] = field(default=lambda: 0.0)
     """Returns how long a request may have waited unread (`SuspensionDetector`)."""
-
-    def has_other_clusters(self) -> bool:
-        """Return whether this cluster is a performance secondary, or has one."""
-        has_secondaries = self.secondaries_need((), sys.maxsize)  # no secondary has reported that revision
-        return has_secondaries or self.role().primary is not None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -137,7 +133,7 @@ def build_router(
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
             *namespace_mounts(unmounter),
-            *lease_mounts(engines, guards.check_side_effects, guards.has_other_clusters),
+            *lease_mounts(engines, guards.check_side_effects, guards.other_clusters),
             *AuditSearchEngine(search).mounts(),
             *AccessAnalysisEngine(analysis).mounts(),
             *validation_mounts(policies),

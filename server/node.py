@@ -459,6 +459,7 @@ class Node:
             check_fence=self._replication.fence.check_writes,
             check_side_effects=self._replication.fence.check_side_effects,
             secondaries_need=RemovedMounts(self._replication).still_needed,
+            other_clusters=lambda: self._replication.source.lease_queries,
             waited_s=self._suspension.waited_s,
         )
         self._core = Core(

@@ -18,6 +18,7 @@ from holdfast.core.background.usage import UsageSurvey
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import BinaryEngine
 from holdfast.core.leases.expiration_manager import ExpirationManager
+from holdfast.core.leases.other_clusters import may_have_leases
 from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.server import plugins
@@ -86,6 +87,9 @@ class Upkeep:
             removed_mounts=RemovedMounts(replication),
             index=index,
         )
+        self._lease_queries = partial(
+            replication.source.lease_queries.answer, partial(may_have_leases, consensus, barrier)
+        )
         self._deferred = DeferredWrites(
             consensus,
             barrier=barrier,
@@ -137,6 +141,7 @@ class Upkeep:
             loop("periodic work", own(self._periodic.turn)),
             loop("plugin mounts", own(self.binary.turn)),
             loop("deferred writes", own(self._deferred.turn)),
+            loop("lease queries", own(self._lease_queries)),
             loop("usage", own(self._usage.turn)),
             loop("namespaces", self._namespaces),
             loop("path filters", self._filters.step),

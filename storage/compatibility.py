@@ -104,3 +104,6 @@ compares_histories = _from(FeatureLevel.V0_5)
 
 revokes_tokens_by_mount = _from(FeatureLevel.V0_5)
 """Members reject a token whose revoked prefix begins with the UUID of its auth method."""
+
+answers_lease_queries = _from(FeatureLevel.V0_5)
+"""Other clusters say whether they have leases under a prefix."""

@@ -104,6 +104,7 @@ class Reporter:
                 lag_ms=min(int(self._receiver.lag_s * 1000), 2**53) if progress.current_s > 0 else -1,
                 canary=self._receiver.canary,
                 released=self.released,
+                lease_queries=self._source.lease_queries.outgoing(),
                 supported_level=self.supported_level,
                 downstream=downstream,
                 downstream_revision=self._track_downstream(bookmark) if downstream else None,
@@ -163,6 +164,7 @@ class Reporter:
         self._last_s = self._runtime.monotonic()
         self._stamps[node] = response.stamp
         self._fenced[node] = response.fenced
+        self._source.lease_queries.merge(response.lease_queries)
         return response
 
     def silence(self, seconds: float) -> float:

@@ -18,8 +18,9 @@ from holdfast.cluster.replication.backlog import Backlog, BacklogPart, Inconsist
 from holdfast.cluster.replication.canary import Canaries
 from holdfast.cluster.replication.checksum import ReplicatedTotal
 from holdfast.cluster.replication.extent import Extent, extent_of
+from holdfast.cluster.replication.lease_queries import LeaseQueries
 from holdfast.cluster.replication.ranges import Range, Stored, ranges
-from holdfast.cluster.replication.records import ReplicationState, Role, Secondary, Site, reserve_filters
+from holdfast.cluster.replication.records import Mode, ReplicationState, Role, Secondary, Site, reserve_filters
 from holdfast.cluster.replication.state_tracker import ReplicationStateTracker
 from holdfast.cluster.replication.timeline_writer import TimelineWriter
 from holdfast.cluster.runtime import Runtime
@@ -89,6 +90,7 @@ class Source:
         self._answered_s: dict[str, float] = {}
         self.heard: dict[str, SecondaryReport] = {}
         """The latest report of each secondary."""
+        self.lease_queries = LeaseQueries(state_tracker, site, runtime)
         self.sent_bytes = 0
         self.is_fenced: Callable[[], bool] = lambda: False
         """Set once the fence exists, which itself reads `heard`."""
@@ -245,7 +247,7 @@ class Source:
 
     async def _report(self, caller: str, payload: bytes) -> bytes:
         report = wire.decode(payload, wire.Report)
-        replication_state, _ = self._require_secondary(report.secondary, caller)
+        replication_state, secondary = self._require_secondary(report.secondary, caller)
         now_s = self._runtime.monotonic()
         before = self.heard.get(report.secondary)
         safe_s = float("-inf") if before is None else before.safe_s
@@ -256,6 +258,9 @@ class Source:
         if report.echo:
             contact_s = max(contact_s, min(report.echo, now_s))
         self.heard[report.secondary] = SecondaryReport(report, now_s, safe_s, contact_s)
+        relays_queries = self._leads and secondary.mode is Mode.PERFORMANCE
+        if relays_queries:
+            self.lease_queries.merge(report.lease_queries)
         return wire.encode(
             wire.Reported(
                 stamp=now_s,
@@ -268,6 +273,7 @@ class Source:
                 reserved_filters=reserve_filters(replication_state.invitations),
                 siblings=replication_state.siblings_of(report.secondary),
                 fenced=self._leads and self.is_fenced(),
+                lease_queries=self.lease_queries.outgoing() if relays_queries else (),
             )
         )
 

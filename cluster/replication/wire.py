@@ -216,6 +216,20 @@ class Released(msgspec.Struct, frozen=True):
     leased: tuple[str, ...] = ()
 
 
+class LeaseQuery(msgspec.Struct, frozen=True):
+    """Asks the active clusters whether they have unrevoked leases under a prefix (`lease_queries.py`).
+
+    mounts: the UUID of each mount that the prefix reaches, with the part of the prefix inside it.
+    answers: by cluster ID, whether that cluster has any.
+    """
+
+    id: bytes
+    prefix: str
+    mounts: dict[str, str]
+    ttl_s: float
+    answers: dict[str, bool] = {}
+
+
 class Report(msgspec.Struct, frozen=True):
     """A secondary's status, sent to every node of its primary once per second.
 
@@ -241,6 +255,7 @@ class Report(msgspec.Struct, frozen=True):
     released: Released | None = None
     supported_level: int = FeatureLevel.V0_2.value
     downstream_revision: Count | None = msgspec.field(default=None, name="heirs_revision")
+    lease_queries: tuple[LeaseQuery, ...] = ()
 
 
 class Reported(msgspec.Struct, frozen=True):
@@ -265,6 +280,7 @@ class Reported(msgspec.Struct, frozen=True):
     reserved_filters: tuple[Invitation, ...] = ()
     fenced: bool = False
     """Whether the node leads, and `stop-writes-after` makes it reject writes. Only health signals use it."""
+    lease_queries: tuple[LeaseQuery, ...] = ()
 
 
 class Supersede(msgspec.Struct, frozen=True):

@@ -19,6 +19,7 @@ from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
+from holdfast.core.leases.other_clusters import OtherClusters, is_local, with_confirmation, with_warning
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix, revoke_tokens
@@ -46,6 +47,7 @@ from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.names import PAGING, Limit, paced, select_names
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 SYNC_MAX = 100
@@ -60,8 +62,6 @@ _COUNTED_PAGE = 50
 """The number of keys read between yields to the event loop. Reading a thousand on a busy machine would make the leader
 miss its heartbeats.
 """
-
-_THIS_CLUSTER_ONLY = "this covers only the leases and tokens of this cluster: repeat it on the other active clusters"
 
 _CAPTURES = {"lease": "ID of the lease.", "prefix": "Path prefix of the lease IDs."}
 
@@ -84,10 +84,10 @@ _TYPE: Mapping[str, Field] = {
 def lease_mounts(
     engines: Mapping[str, Engine],
     check_side_effects: Callable[[], None],
-    has_other_clusters: Callable[[], bool] = lambda: False,
+    other_clusters: Callable[[], OtherClusters | None] = lambda: None,
 ) -> Sequence[SystemMount]:
     """Return the system mounts for leases. engines: the secrets engines, by type."""
-    leases = LeasesEngine(engines, check_side_effects, has_other_clusters)
+    leases = LeasesEngine(engines, check_side_effects, other_clusters)
     return [
         SystemMount("sys/leases/", leases, lambda _: LEASES_PREFIX),
         _legacy_mount("renew", leases.renewing),
@@ -118,7 +118,6 @@ class LeasesEngine:
     """Serves `sys/leases`.
 
     engines: the secrets engines, by type.
-    has_other_clusters: returns whether this cluster is a performance secondary, or has one.
     """
 
     type = "leases"
@@ -129,9 +128,9 @@ class LeasesEngine:
         self,
         engines: Mapping[str, Engine],
         check_side_effects: Callable[[], None],
-        has_other_clusters: Callable[[], bool] = lambda: False,
+        other_clusters: Callable[[], OtherClusters | None] = lambda: None,
     ) -> None:
-        self._has_other_clusters = has_other_clusters
+        self._other_clusters = other_clusters
         self._check_side_effects = check_side_effects
         self._engines = hooks_by_type(engines)
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
@@ -227,9 +226,19 @@ class LeasesEngine:
 
     async def _revoke_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
         response = await self._revoke_under_prefix(ctx, tree)
-        if ctx.vault_api or not self._has_other_clusters():  # a warning would turn the expected 204 into 200
+        others = self._other_clusters()
+        if others is None or not others.clusters() or response.refusal:
             return response
-        return msgspec.structs.replace(response, warnings=(*response.warnings, _THIS_CLUSTER_ONLY))
+        txn, _ = _txn_and_view(tree)
+        prefix = _prefix(ctx)
+        mounts = await prefixes.mounts_under(txn, prefix)
+        if await is_local(txn, prefix, mounts):
+            return response
+        is_awaited = _is_synchronous(ctx) and response.status != HTTPStatus.ACCEPTED
+        names_leases = not is_token_prefix(ctx.fields["prefix"].strip("/"))
+        if is_awaited and names_leases and compatibility.answers_lease_queries(await txn.feature_level()):
+            return with_confirmation(response, others, prefix, mounts)
+        return with_warning(ctx, response, others)
 
     async def _revoke_under_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)

@@ -82,6 +82,10 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
         """The expiration time."""
         return (self.renewed or self.issued) + timedelta(seconds=self.ttl_s)
 
+    def is_outstanding(self) -> bool:
+        """Return False if the lease is forced, or only awaits a second revocation (`finish_revocation`)."""
+        return not self.force and (self.state is LeaseState.HELD or self.due != self.unconfirmed_until)
+
     def was_issued_under(self, prefix: str) -> bool:
         """Return whether the issuing path begins with all segments of a prefix that is relative to the mount."""
         return not prefix or self.id.removeprefix(self.mount_path).startswith(f"{prefix}/")

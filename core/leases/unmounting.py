@@ -3,6 +3,7 @@
 Credentials in external systems are revoked first. If one fails, the mounts stay, so that an operator can still correct
 their connections. A second pass, after the removal, revokes the other leases and those that were issued meanwhile.
 Performance secondaries revoke their own leases when they see the removal, and a primary waits for their reports.
+A secondary waits until the primary has deleted the mounts' records.
 """
 
 from __future__ import annotations
@@ -16,14 +17,13 @@ from functools import partial
 from holdfast.core.imports.state import is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
 from holdfast.core.leases.engine_calls import LeaseHooks
-from holdfast.core.leases.entries import LeaseState
 from holdfast.core.leases.prefixes import ids_of_mount
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.tombstones import Tombstone
-from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
-from holdfast.core.namespaces.table import TABLE_PATH
+from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable, find_mount_table
+from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine, HandlerContext, Response
@@ -37,7 +37,6 @@ TIMEOUT_S = 20.0
 
 _HELD = "the leases are not revoked, because this cluster changes no external system: their credentials still work"
 _UNFINISHED = "the remaining leases are being deleted in the background"
-_OTHER_CLUSTERS = "other clusters revoke their leases in the background: to wait, repeat the request on the primary"
 
 _POLL_S = 0.25
 
@@ -116,28 +115,39 @@ class Unmounter:
     async def _confirm(
         self, ctx: HandlerContext, tombstone: Tombstone, deadline: float, commit: Commit
     ) -> Sequence[str]:
-        """Wait until removed mounts have no credentials here or at a secondary. Raises FollowUpFailed."""
-
-        async def any_left(txn: Transaction) -> bool:
-            return await txn.unchecked(_has_unrevoked_leases(txn, tombstone.mounts))
-
+        """Wait until removed mounts have no credentials in any cluster. Raises FollowUpFailed."""
         removed_at = await commit(partial(_tables_revision, ctx))
-        while (is_here := await commit(any_left)) or self._awaits_secondaries(tombstone, removed_at):
+        while pending := await commit(partial(self._find_pending, ctx, tombstone, removed_at)):
             if asyncio.get_running_loop().time() >= deadline:
                 raise FollowUpFailed(
-                    f"the removal took effect, but {'this cluster' if is_here else 'a performance secondary'} has not"
-                    " confirmed that its leases are revoked. It keeps trying: see its sys/leases/count"
+                    f"the removal took effect, but {pending} has not confirmed that its leases are revoked. It keeps"
+                    " trying: see its sys/leases/count"
                 )
             await asyncio.sleep(_POLL_S)
-        return self._warn_on_secondary(ctx, tombstone)
+        return ()
+
+    async def _find_pending(self, ctx: HandlerContext, tombstone: Tombstone, removed_at: int, txn: Transaction) -> str:
+        """Return which cluster may still have credentials, or ""."""
+        if await txn.unchecked(_has_unrevoked_leases(txn, tombstone.mounts)):
+            return "this cluster"
+        if self._awaits_secondaries(tombstone, removed_at):
+            return "a performance secondary"
+        if tombstone.is_replicated and self._role().primary is not None and await _is_retained(ctx, txn, tombstone):
+            return "the primary or another secondary"
+        return ""
 
     def _awaits_secondaries(self, tombstone: Tombstone, removed_at: int) -> bool:
         return tombstone.is_replicated and self._secondaries_need(tombstone.mounts, removed_at)
 
-    def _warn_on_secondary(self, ctx: HandlerContext, tombstone: Tombstone) -> tuple[str, ...]:
-        if ctx.vault_api:  # a warning would turn the expected 204 into 200
-            return ()
-        return (_OTHER_CLUSTERS,) if tombstone.is_replicated and self._role().primary is not None else ()
+
+async def _is_retained(ctx: HandlerContext, txn: Transaction, tombstone: Tombstone) -> bool:
+    """The primary deletes the records of removed mounts only after the last lease in any cluster."""
+    table = await find_mount_table(txn, ctx.scope)
+    # A paths filter may hide a mount's tombstone, but not its place in the table.
+    retained = set() if table is None else {prefix.rpartition("/")[2] for prefix in table.dropping}
+    for namespace in await tombstones.load_all(txn, (await stored_namespaces(txn)).dropping):
+        retained.update(namespace.mounts)
+    return not retained.isdisjoint(tombstone.mounts)
 
 
 def _build_tombstone(path: str, mounts: Sequence[Mount], earlier: Sequence[Tombstone]) -> Tombstone:
@@ -149,14 +159,11 @@ def _build_tombstone(path: str, mounts: Sequence[Mount], earlier: Sequence[Tombs
 
 
 async def _has_unrevoked_leases(txn: Transaction, uuids: Sequence[str]) -> bool:
-    """Forced leases do not count, nor do those that only await a second revocation (`finish_revocation`)."""
     view = txn.view(LEASES_PREFIX)
     async for uuid in paced(uuids):
         async for lease_id in ids_of_mount(view, uuid):
             entry = await store.load(view, lease_id)
-            if entry is None or entry.force:
-                continue
-            if entry.state is LeaseState.HELD or entry.due != entry.unconfirmed_until:
+            if entry is not None and entry.is_outstanding():
                 return True
     return False
 

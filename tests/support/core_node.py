@@ -25,6 +25,7 @@ from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.binary.backends import Backends
 from holdfast.core.client_count.recorder import ClientRecorder
 from holdfast.core.core import Core
+from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Limits
@@ -104,6 +105,7 @@ class CoreNode:
         self.engines = tuple(engines)
         self.sealed = False
         self.role = ClusterRole()
+        self.other_clusters: OtherClusters | None = None
         self.removed_mounts: RemovedMounts | None = None
         self.waited_s = 0.0
         self.token = ""
@@ -144,6 +146,7 @@ class CoreNode:
                 secondaries_need=lambda mounts, at: bool(
                     self.removed_mounts and self.removed_mounts.still_needed(mounts, at)
                 ),
+                other_clusters=lambda: self.other_clusters,
                 waited_s=lambda: self.waited_s,
             ),
             settings=Settings(

@@ -116,14 +116,14 @@ async def delete_namespace(world: World) -> None:
 
 
 async def _remove(world: World, path: str, mounts: list[Mount]) -> None:
-    """A failed removal may be repeated, as Terraform and the SDK do. A secondary waits only for its own leases."""
+    """A failed removal may be repeated, as Terraform and the SDK do."""
     site = world.choose_site()
     response = await disturbed(world, site, world.choose(mounts), world.send(site, "delete", path))
     if response is None and world.chance(0.5):
         response = await world.send(site, "delete", path)
     covered = [credential for credential in world.credentials if credential.mount in mounts]
     if response is not None:
-        _advance((credential for credential in covered if site in (world.primary, credential.site)), Status.REVOKED)
+        _advance(covered, Status.REVOKED)
         checks.check_revoked(world)
     await world.refresh_mounts()
     _advance(covered, Status.UNCERTAIN if any(mount.path for mount in mounts) else Status.QUEUED)

@@ -1,6 +1,7 @@
 """Credentials that a performance secondary created are revoked when their mount or namespace is removed."""
 
 import asyncio
+from functools import partial
 from typing import Any
 
 import pytest
@@ -14,6 +15,7 @@ from support.virtual_time import virtual
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.leases.expiration_manager import ExpirationManager
+from holdfast.core.leases.other_clusters import may_have_leases
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
@@ -127,17 +129,31 @@ async def test_a_deleted_connection_stays_until_the_secondary_has_revoked_its_cr
         assert not await is_retained()
 
 
+@pytest.mark.parametrize("removed", ["team/sys/mounts/db", "sys/namespaces/team"])
 @virtual
-async def test_unmount_at_a_secondary_waits_for_its_credentials() -> None:
+async def test_removal_at_a_secondary_waits_for_the_credentials_of_all_clusters(removed: str) -> None:
     engine = UsersEngine()
     async with primary_and_secondary(engine) as (primary, secondary):
-        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
-        await secondary.ask("update", "db/config")
-        await secondary.ask("read", "db/creds")
-        [warning] = (await secondary.respond("delete", "sys/mounts/db")).warnings
-        assert "repeat the request on the primary" in warning
+        await primary.ask("update", "sys/namespaces/team")
+        await primary.ask("update", "team/sys/mounts/db", {"type": "users"})
+        await primary.ask("update", "team/db/config")
+        await secondary.catch_up(primary)
+        for cluster in (primary, secondary):
+            await cluster.ask("read", "team/db/creds")
+        for _attempt in range(2):
+            with pytest.raises(FailedPrecondition, match="the primary or another secondary has not confirmed"):
+                await secondary.ask("delete", removed, timeout_s=30)
+        assert engine.users == 1
+        removal = asyncio.create_task(secondary.ask("delete", removed, timeout_s=30))
+        keepers = housekeeper(primary), housekeeper(secondary)
+        for keeper in keepers:
+            await run_due_work(keeper)
+        await revoke_due_leases(primary, engine)
+        for keeper in keepers * 2:
+            await run_due_work(keeper)
+            await asyncio.sleep(2)
+        await removal
         assert engine.users == 0
-        assert "db/" not in await primary.ask("read", "sys/mounts")
 
 
 @virtual
@@ -181,7 +197,8 @@ async def test_removal_waits_for_an_earlier_one_that_another_node_served(first: 
         await primary.ask("update", "team/db/config")
         await primary.ask("read", "team/db/creds")
         await secondary.catch_up(primary)
-        await secondary.ask("delete", first)
+        with pytest.raises(FailedPrecondition, match="has not confirmed"):
+            await secondary.ask("delete", first, timeout_s=30)
         with pytest.raises(FailedPrecondition, match="has not confirmed"):
             await primary.ask("delete", second, timeout_s=30)
         await run_due_work(housekeeper(primary))
@@ -204,16 +221,52 @@ async def test_prefix_covers_the_leases_of_a_mount_that_was_moved_and_disabled()
         assert engine.users == 0
 
 
+async def revoke_prefix(cluster: ServedCluster, prefix: str, *answering: ServedCluster) -> Response:
+    cluster.other_clusters = cluster.replication.source.lease_queries
+    path = f"sys/leases/revoke-prefix/{prefix}"
+    request = asyncio.create_task(cluster.respond("update", path, lenient=True, timeout_s=30))
+    while not request.done():
+        for other in answering:
+            await other.replication.source.lease_queries.answer(
+                partial(may_have_leases, other.consensus, other.open_barrier)
+            )
+        await asyncio.sleep(1)
+    return await request
+
+
+@pytest.mark.parametrize("holder", ["the primary", "the secondary"])
 @virtual
-async def test_revocation_by_prefix_warns_that_other_clusters_have_their_own_leases() -> None:
-    async with primary_and_secondary(UsersEngine()) as (primary, secondary):
-        primary.removed_mounts = RemovedMounts(primary.replication)
-        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
-        await secondary.ask("update", "db/config")
+async def test_revocation_by_prefix_succeeds_only_if_no_cluster_has_such_leases(holder: str) -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await secondary.ask("update", "sys/mounts/old", {"type": "users"})
+        await secondary.ask("update", "old/config")
         for cluster in (primary, secondary):
-            await cluster.ask("read", "db/creds")
-            [warning] = (await cluster.respond("update", "sys/leases/revoke-prefix/db", {"sync": True})).warnings
-            assert "other active clusters" in warning
+            await cluster.ask("read", "old/creds")
+        await secondary.ask("update", "sys/remount", {"from": "old", "to": "db"})
+        first, last = (secondary, primary) if holder == "the primary" else (primary, secondary)
+        await revoke_prefix(first, "db/other", last)
+        with pytest.raises(FailedPrecondition, match=f"{holder}.* did not answer"):
+            await revoke_prefix(first, "db")
+        assert engine.users == 1
+        with pytest.raises(FailedPrecondition, match=f"{holder}.* may still have some"):
+            await revoke_prefix(first, "db", last)
+        assert not (await revoke_prefix(last, "db", first)).warnings
+        assert engine.users == 0
+        await asyncio.sleep(20)
+        assert not any(cluster.replication.source.lease_queries.outgoing() for cluster in (first, last))
+
+
+@virtual
+async def test_revocation_by_prefix_asks_no_cluster_about_local_mounts_or_tokens() -> None:
+    async with primary_and_secondary(UsersEngine()) as (_, secondary):
+        await secondary.ask("update", "sys/mounts/db", {"type": "users", "local": True})
+        await secondary.ask("update", "db/config")
+        await secondary.ask("read", "db/creds")
+        assert not (await revoke_prefix(secondary, "db")).warnings
+        response = await revoke_prefix(secondary, "auth/userpass")
+        assert response.status == 202
+        assert "repeat it on the primary" in response.warnings[-1]
 
 
 @virtual
@@ -232,6 +285,7 @@ async def test_unmount_at_a_secondary_revokes_a_lease_that_is_issued_before_the_
             return await propose(batch, **options)
 
         raft.propose = issue_first
-        await secondary.ask("delete", "sys/mounts/db")
+        with pytest.raises(FailedPrecondition, match="the primary or another secondary"):
+            await secondary.ask("delete", "sys/mounts/db", timeout_s=30)
         assert raft.propose is propose
         assert engine.users == 0
