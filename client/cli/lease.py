@@ -87,7 +87,8 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> No
         response = client.logical.write(call, data)
     tokens = (response.data or {}).get("revoked")
     if tokens == 0:
-        raise NotFound("nothing was revoked: no lease or token exists under this path.")
+        notes = "".join(f" Note that {warning}." for warning in response.warnings[1:])  # the first repeats the error
+        raise NotFound(f"nothing was revoked: no lease or token exists under this path.{notes}")
     if tokens is not None:
         app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
         return

@@ -190,15 +190,23 @@ async def revoke_during_outage(world: World) -> None:
 async def revoke_prefix(world: World) -> None:
     credential = _choose_credential(world)
     prefix = _choose_prefix(world, credential)
-    await _revoke(world, credential, f"revoke-prefix/{prefix}", _covered(world, credential, prefix))
+    namespace = credential.mount.namespace
+    everywhere = [other for other in world.credentials if other.mount.namespace == namespace and other.is_under(prefix)]
+    for sample in {other.site.name: other for other in (credential, *everywhere)}.values():
+        if await _revoke(world, sample, f"revoke-prefix/{prefix}", _covered(world, sample, prefix)):
+            _advance(everywhere, Status.REVOKED)
+            return
 
 
-async def _revoke(world: World, credential: Credential, route: str, covered: list[Credential]) -> None:
+async def _revoke(world: World, credential: Credential, route: str, covered: list[Credential]) -> bool:
+    """Return whether a synchronous revocation has succeeded."""
     sync = world.chance(0.7)
     request = world.send(credential.site, "update", f"{credential.mount.namespace}sys/leases/{route}", {"sync": sync})
     _advance(covered, Status.UNCERTAIN)
     if await disturbed(world, credential.site, credential.mount, request):
         _advance(covered, Status.REVOKED if sync else Status.QUEUED)
+        return sync
+    return False
 
 
 async def force_revocation(world: World) -> None:
