@@ -65,6 +65,7 @@ def compare(servers: Sequence[Server], workload: Workload, plan: Plan, say: Say)
         return [
             Series(workload.name, each.name, [_round(each, workload, plan, 0, Random(plan.seed))]) for each in servers
         ]
+    plan = dataclasses.replace(plan, rounds=workload.rounds or plan.rounds)
     warm_ups: dict[str, Round] = {}
     for server in servers[:1] if workload.local else servers:
         try:

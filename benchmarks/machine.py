@@ -11,6 +11,8 @@ from pathlib import Path
 
 _SYNCS = 50
 _BLOCK = bytes(4096)
+_BUSY_SHARE = 0.125
+"""The machine is busy if other programs use this share of its cores."""
 
 
 @dataclass(frozen=True)
@@ -19,6 +21,7 @@ class Machine:
 
     fsync_p50_ms: the median time to append and sync 4 KiB, measured before the nodes start.
     load_before, load_after: the one-minute load average.
+    other_cores: the most cores that other programs used, as the average during one workload; None if unknown.
     """
 
     cores: int
@@ -31,20 +34,24 @@ class Machine:
     fsync_p50_ms: float
     load_before: float
     load_after: float
+    other_cores: float | None = None
 
     def text(self) -> str:
         """Return a one-line description."""
         synced = "in memory: syncs cost nothing" if self.in_memory else f"fsync p50 {self.fsync_p50_ms:.2f} ms"
         after = "" if math.isnan(self.load_after) else f", {self.load_after:.1f} after"
+        others = "" if self.other_cores is None else f"; other programs used up to {self.other_cores:.2f} cores"
         return (
             f"{self.cores} cores ({self.cpu}), {self.memory_mib} MiB, Linux {self.kernel}, Python {self.python}, "
-            f"{self.file_system} ({synced}), load 1 min {self.load_before:.1f} before{after}"
+            f"{self.file_system} ({synced}), load 1 min {self.load_before:.1f} before{after}{others}"
         )
 
     @property
     def shared(self) -> bool:
-        """Whether the load average before the run was at least the number of cores."""
-        return self.load_before >= self.cores
+        """Whether other programs kept the machine busy. If their usage is unknown, the load average decides."""
+        if self.other_cores is None:
+            return self.load_before >= self.cores
+        return self.other_cores >= _BUSY_SHARE * self.cores
 
 
 def describe(folder: Path) -> Machine:

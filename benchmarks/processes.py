@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import time
 from collections.abc import Iterable
 from pathlib import Path
@@ -16,6 +17,20 @@ def cpu_s(pids: Iterable[int]) -> float:
 def own_cpu_s(pid: int) -> float:
     """Return the CPU seconds used by one process, excluding its children."""
     return time.clock_gettime(_clock(pid))
+
+
+def others_cpu_s() -> float:
+    """Return a counter of the user-mode CPU seconds of everything but this process and its descendants.
+
+    System time is omitted, because kernel threads do part of the benchmark's own disk and network work.
+    """
+    _, user, nice, *_ = Path("/proc/stat").read_text().split()
+    ticks = int(user) + int(nice)
+    for pid in family([os.getpid()]):
+        with contextlib.suppress(OSError):  # the process has exited
+            own, _, of_exited_children = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:14]
+            ticks -= int(own) + int(of_exited_children)
+    return ticks / os.sysconf("SC_CLK_TCK")
 
 
 def threads_s(pids: Iterable[int]) -> dict[int, float]:

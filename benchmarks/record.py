@@ -13,6 +13,7 @@ import msgspec
 from holdfast.benchmarks.histogram import Histogram
 from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.machine import Machine
+from holdfast.benchmarks.servers.contract import WITH_WORKERS
 from holdfast.benchmarks.workloads.contract import Plan
 
 
@@ -48,6 +49,7 @@ class Series:
     warm_up_failures: the failures before the first timed round, by reason.
     background_cpu_s: the server's CPU time during the timed rounds of the other servers.
     elections: the increase of the Raft term during the workload, if it is known.
+    other_cores: the cores that other programs used during the workload, on average.
     """
 
     workload: str
@@ -56,6 +58,7 @@ class Series:
     warm_up_failures: Mapping[str, int] = field(default_factory=dict)
     background_cpu_s: float = 0.0
     elections: int | None = None
+    other_cores: float | None = None
 
     def cpu_us(self, at_rest: float = 0.0) -> float | None:
         """Return the server's CPU microseconds per operation, as the median over the rounds."""
@@ -163,6 +166,43 @@ class ServerSummary:
 
 
 @dataclass(frozen=True)
+class FleetSize:
+    """The size of a fleet.
+
+    policies: also the number of applications, since each has one policy.
+    names: the number of secrets in the folder that the list workload lists.
+    """
+
+    tokens: int
+    policies: int
+    secrets: int
+    names: int
+
+    @property
+    def secrets_each(self) -> int:
+        """The number of secrets of each application."""
+        return max(1, self.secrets // self.policies)
+
+    def describe(self) -> str:
+        """Return the size as text for a report."""
+        return (
+            f"{self.tokens:,} tokens with entities, {self.policies:,} policies, {self.policies * self.secrets_each:,}"
+            f" secrets, and a folder of {self.names:,} names"
+        )
+
+
+@dataclass(frozen=True)
+class FleetConditions:
+    """The options of a fleet run that its report states."""
+
+    part: str
+    size: FleetSize
+    nodes: int
+    workers: int
+    vault_mode: bool
+
+
+@dataclass(frozen=True)
 class Comparison:
     """The results of workloads on servers. `commit` identifies the runner and `holdfast`; it is empty outside a
     checkout. `aborted` has the error of each workload that could not be completed.
@@ -175,6 +215,9 @@ class Comparison:
     servers: Sequence[ServerSummary]
     series: Sequence[Series]
     aborted: Mapping[str, str] = field(default_factory=dict)
+    fleet: FleetConditions | None = None
+    calls: Mapping[str, float] = field(default_factory=dict)
+    """The first server's Python calls outside Raft, for each kind of read."""
 
     def of(self, workload: str, server: str) -> Series | None:
         """Return the series of a workload on a server, or None if it was not measured."""
@@ -200,6 +243,13 @@ class Comparison:
         return [
             (mine, other) for other in self.series if other.server != first and (mine := self.of(other.workload, first))
         ]
+
+    def workers_ratio(self, workload: str, server: str) -> float | None:
+        """Return a server's CPU time per operation with workers, divided by that without them."""
+        single = self.of(workload, server)
+        parallel = self.of(workload, server + WITH_WORKERS)
+        ratios = self.cpu_ratios(parallel, single) if single and parallel else []
+        return median(ratios) if ratios else None
 
     def cpu_ratios(self, one: Series, other: Series, *, without_rest: bool = False) -> list[float]:
         """Return the ratio of CPU time per operation, `one` to `other`, for each pair of corresponding rounds.

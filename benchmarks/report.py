@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from statistics import median
 
-from holdfast.benchmarks import targets
+from holdfast.benchmarks import results_page, targets
 from holdfast.benchmarks.record import Comparison, Series
-from holdfast.benchmarks.servers.holdfast import WITH_WORKERS
+from holdfast.benchmarks.servers.contract import WITH_WORKERS
 
 _Row = dict[str, str]
 
@@ -19,18 +19,22 @@ def markdown(found: Comparison, verdicts: Sequence[targets.Verdict] = ()) -> str
     versions = "".join(f", with {server.name} {server.version}" for server in found.servers if server.version)
     warnings = [f"**{workload} was aborted:** {error}" for workload, error in found.aborted.items()]
     if found.machine.shared:
-        warnings.append("**The machine was busy before the run**, so even the ratios are less reliable.")
+        warnings.append(results_page.BUSY)
     return "\n".join(
         [
             f"Machine, shared by the servers and the load generator: {found.machine.text()}.",
             f"Measured {found.began} at commit {format_commit(found.commit)}{versions}.",
-            f"{load}, {plan.rounds} rounds of {plan.seconds:g} s, alternating between servers.",
-            "CPU time is per operation, for all nodes: the median of the rounds.",
+            f"{load}, {plan.rounds} rounds of {plan.seconds:g} s, alternating between servers, unless a row differs.",
+            "CPU time is per operation, for all nodes, with their idle work: the median of the rounds.",
             *(line for warning in warnings for line in ("", warning)),
             *(["", targets.markdown(verdicts)] if verdicts else []),
             *_table([_ratio_row(found, *pair) for pair in found.pairs()]),
+            *_list_vault_advantages(found),
             *_table([_series_row(found, series) for series in found.series]),
-            *_table([_workers_row(found, *pair) for pair in found.pairs() if pair[1].server.endswith(WITH_WORKERS)]),
+            *_table([_workers_row(found, *pair) for pair in _worker_pairs(found)]),
+            *_table(
+                [{"read": kind, "Python calls outside Raft": f"{calls:.0f}"} for kind, calls in found.calls.items()]
+            ),
             *_table([_server_row(found, server.name) for server in found.servers]),
             *format_failures(found),
         ]
@@ -85,20 +89,44 @@ def _series_row(run: Comparison, series: Series) -> _Row:
         "CPU µs": format_whole(series.cpu_us()),
         "excluding idle": format_whole(series.cpu_us(at_rest) if at_rest else None),
         "thread µs": format_whole(series.thread_us),
+        "main loop µs": format_whole(series.loop_us if series.server.endswith(WITH_WORKERS) else None),
         **{name: f"{ms:.2f}" if ms >= 0.1 else f"{ms:.4f}" for name, ms in latencies.items()},
         "per second": f"{rate:,.0f}" if rate >= 10 else f"{rate:.2f}",
         "failed": str(series.failures.total()),
         "MiB": format_whole(series.resident_mib),
         "client µs": format_whole(series.client_cpu_us),
         "elections": format_whole(series.elections),
+        "rounds": str(len(series.rounds)),
         "round s": f"{series.seconds:.1f}",
+        "other cores": "-" if series.other_cores is None else f"{series.other_cores:.2f}",
     }
+
+
+def _list_vault_advantages(run: Comparison) -> list[str]:
+    """Return the lines that name each figure in which Vault beat the first server."""
+    lines = []
+    for first, vault in run.pairs():
+        if vault.server != "vault" or not vault.operations:
+            continue
+        is_better = {
+            "CPU time": median(run.cpu_ratios(first, vault) or [0.0]) > 1,
+            "p50": vault.latencies.percentile_ms(0.5) < first.latencies.percentile_ms(0.5),
+            "p95": vault.latencies.percentile_ms(0.95) < first.latencies.percentile_ms(0.95),
+            "throughput": vault.operations > first.operations and vault.per_second > first.per_second,
+        }
+        if figures := [name for name in is_better if is_better[name]]:
+            lines.append(f"- {first.workload}: {', '.join(figures)}")
+    return ["", "Vault did better in:", "", *lines] if lines else []
+
+
+def _worker_pairs(run: Comparison) -> list[tuple[Series, Series]]:
+    return [(each, other) for each in run.series if (other := run.of(each.workload, each.server + WITH_WORKERS))]
 
 
 def _workers_row(run: Comparison, single: Series, parallel: Series) -> _Row:
     added = [ratio - 1 for ratio in run.cpu_ratios(parallel, single)]
     return {
-        "with workers": single.workload,
+        "with workers": f"{single.workload}: {single.server}",
         "main loop µs, one process": format_whole(single.loop_us),
         "main loop µs, with workers": format_whole(parallel.loop_us),
         "its share of its node": f"{parallel.loop_share or 0:.0%}",

@@ -8,7 +8,10 @@ from pathlib import Path
 import click
 
 from holdfast.benchmarks import record, report, results_page, scale, targets
+from holdfast.benchmarks.fleet import report as fleet_report
 from holdfast.benchmarks.record import Comparison, Record
+from holdfast.benchmarks.runner import check_option, require_complete, require_targets
+from holdfast.benchmarks.wire.contract import NotInstalled
 
 
 @click.command()
@@ -24,32 +27,67 @@ from holdfast.benchmarks.record import Comparison, Record
     "--write",
     "page_file",
     type=click.Path(path_type=Path),
-    help="Write the page to this file instead of standard output. The file's Fleet section is preserved.",
+    help="Replace the runs' sections of this page, instead of printing them. Its other sections are preserved.",
 )
-def results(files: Sequence[Path], targets_file: Path, page_file: Path | None) -> None:
-    """Generate a page from the output of `run --json` and `scale --json`, comparing each result with its target.
+@check_option
+def results(*, files: Sequence[Path], targets_file: Path, page_file: Path | None, check: bool) -> None:
+    """Generate a page from the files that `fleet`, `run` and `scale` save with --json, and evaluate the targets.
 
-    Targets that are not relative to another server are evaluated on the run with the fewest servers.
+    Each fleet run has its own section. Among the other runs, targets that are not relative to another server are
+    evaluated on the run with the fewest servers.
 
     \b
     Example:
-      holdfast-bench results run.json scale.json --write benchmarks/RESULTS.md
+      holdfast-bench results main.json release.json --write benchmarks/RESULTS.md
     """
+    verdicts: list[targets.Verdict] = []
     try:
         records = [record.from_json(file.read_bytes()) for file in files]
-        alone, merged = _alone(records), _merged(records)
-        all_targets = targets.read(targets_file)
-        verdicts = [
-            targets.evaluate([target], merged if target.beside else Record(alone, merged.scale))[0]
-            for target in all_targets
-        ]
-    except (ValueError, targets.TargetsError) as error:
+        others = []
+        for saved in records:
+            if saved.comparison is not None and saved.comparison.fleet is not None:
+                verdicts += _report_fleet(saved.comparison, targets_file, page_file)
+            else:
+                others.append(saved)
+        if others:
+            verdicts += _report_others(others, targets_file, page_file)
+    except (ValueError, targets.TargetsError, NotInstalled) as error:
         raise click.ClickException(str(error)) from error
+    if check:
+        for saved in records:
+            if saved.comparison is not None:
+                require_complete(saved.comparison)
+        require_targets(verdicts)
+
+
+def _report_fleet(run: Comparison, targets_file: Path, page_file: Path | None) -> list[targets.Verdict]:
+    all_targets = targets.read(targets_file, targets.FLEET)
+    verdicts = targets.evaluate_run(all_targets, run)
+    if page_file is None:
+        click.echo(fleet_report.markdown(run, verdicts) + "\n")
+    else:
+        fleet_report.write(page_file, run, all_targets)
+    return verdicts
+
+
+def _report_others(records: Sequence[Record], targets_file: Path, page_file: Path | None) -> list[targets.Verdict]:
+    """Report all targets, and return the verdicts of those that apply to the runs."""
+    alone = _alone(records)
+    merged = _merged(records)
+    verdicts = []
+    applicable = []
+    for target in targets.read(targets_file):
+        source = merged if target.beside else Record(alone, merged.scale)
+        (verdict,) = targets.evaluate([target], source)
+        verdicts.append(verdict)
+        if verdict.measured is not None or (source.comparison and targets.applies(target, source.comparison)):
+            applicable.append(verdict)
     page = "\n".join([*_page(alone, merged, verdicts), ""])
     if page_file is None:
         click.echo(page)
     else:
-        results_page.write(page_file, page, results_page.find_fleet_section(results_page.read(page_file)))
+        results_page.write(page_file, page, targets.read(targets_file, targets.FLEET))
+    return applicable
 
 
 def _alone(records: Sequence[Record]) -> Comparison | None:
@@ -73,7 +111,7 @@ def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Ve
         "",
         "## Targets",
         "",
-        "This section and the following ones are written by `holdfast-bench results`, from saved runs.",
+        "Written by `holdfast-bench results`, from saved runs.",
         "",
         targets.markdown(verdicts),
     ]
@@ -83,4 +121,6 @@ def _page(alone: Comparison | None, found: Record, verdicts: Sequence[targets.Ve
         lines += ["", "## Workloads", "", report.markdown(found.comparison)]
     if found.scale is not None:
         lines += ["", "## Many secrets", "", scale.markdown(found.scale)]
+        if found.scale.machine.shared:
+            lines += ["", results_page.BUSY]
     return lines

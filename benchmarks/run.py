@@ -11,7 +11,7 @@ import click
 
 from holdfast.benchmarks import report, targets
 from holdfast.benchmarks.compare import fill, idle
-from holdfast.benchmarks.runner import open_runner, publish, timed
+from holdfast.benchmarks.runner import check_option, open_runner, publish, require_complete, require_targets, timed
 from holdfast.benchmarks.servers.specs import FORMS, Spec, parse, start
 from holdfast.benchmarks.workloads.catalogue import WORKLOADS
 from holdfast.benchmarks.workloads.contract import Plan
@@ -44,16 +44,20 @@ __all__ = ["FORMS", "Spec", "parse", "run", "start"]
     "--targets",
     "targets_file",
     type=click.Path(path_type=Path, exists=True),
-    help="Check the results against the targets in this file, such as benchmarks/targets.yaml.",
+    default=targets.DEFAULT,
+    help="A file with performance targets to report, instead of the packaged ones.",
 )
+@check_option
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def run(
+    *,
     names: Sequence[str],
     specs: Sequence[str],
     nodes: int,
     json_file: Path | None,
     png_file: Path | None,
-    targets_file: Path | None,
+    targets_file: Path,
+    check: bool,
     directory: Path | None,
     **plan: Any,
 ) -> None:
@@ -67,10 +71,14 @@ def run(
     """
     chosen = list(WORKLOADS.values()) if "all" in names else [WORKLOADS[name] for name in names or ("get", "put")]
     with open_runner(directory) as runner:
-        run_targets = [] if targets_file is None else targets.read(targets_file)
+        run_targets = targets.read(targets_file)
         servers = [runner.start(partial(start, spec, nodes=nodes)) for spec in specs]
         for server in servers:
             with timed(f"{server.name}: secrets"):
                 fill(server, range(max(workload.secrets for workload in chosen)))
         result = runner.measure(list(map(idle, servers)), [(workload, servers) for workload in chosen], Plan(**plan))
-        publish(result, report.markdown(result, targets.evaluate_run(run_targets, result)), json_file, png_file)
+        verdicts = targets.evaluate_run(run_targets, result)
+        publish(result, report.markdown(result, verdicts), json_file, png_file)
+    require_complete(result)
+    if check:
+        require_targets(verdicts)

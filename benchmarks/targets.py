@@ -11,6 +11,7 @@ import msgspec
 import yaml
 
 from holdfast.benchmarks.record import Comparison, Record, Series
+from holdfast.benchmarks.servers.contract import WITH_WORKERS
 
 DEFAULT = Path(__file__).with_name("targets.yaml")
 
@@ -26,6 +27,11 @@ Its metric `busiest_ms` is the busiest node's CPU milliseconds per second.
 WHOLE_RUN = "all"
 """The workload name by which a performance target refers to a whole run's totals, such as its elections."""
 
+CALLS = "calls"
+"""The workload name by which a performance target refers to the Python calls of a read outside Raft."""
+
+TABLE_HEAD = "| measure | target | measured | baseline | |\n|---|---|---|---|---|"
+
 RUN_FIGURES = ("failed", "elections", "anonymous_mib")
 
 FLEET = "fleet"
@@ -34,6 +40,8 @@ FLEET = "fleet"
 _BASELINE_FAILURES_MAX = 0.01
 """The most failures per successful operation that a baseline may have. Failed requests inflate its cost per success."""
 
+_WORKERS_RATIO = "workers_ratio"
+_CALL_FIGURES = ("uncached read", "repeated read", "repeated gRPC read")
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
 
 _FIGURES: Mapping[str, Callable[[Series], float | None]] = {
@@ -68,12 +76,13 @@ class Target:
     beside_workload: str = ""
     suite: str = ""
     server: str = ""
+    headline: bool = False
 
     def __post_init__(self) -> None:
-        figures = {SCALE: _SCALE_FIGURES, REST: ("busiest_ms",), WHOLE_RUN: RUN_FIGURES}
+        figures = {SCALE: _SCALE_FIGURES, REST: ("busiest_ms",), WHOLE_RUN: RUN_FIGURES, CALLS: _CALL_FIGURES}
         if self.suite not in ("", FLEET):
             raise ValueError(f"target {self.name}: unknown benchmark suite {self.suite}")
-        if self.figure not in figures.get(self.workload, _FIGURES):
+        if self.figure not in figures.get(self.workload, (*_FIGURES, _WORKERS_RATIO)):
             raise ValueError(f"target {self.name}: unknown figure {self.figure}")
         if (self.at_most is None) + (self.at_least is None) + (not self.beside) != 2:
             raise ValueError(f"target {self.name}: set exactly one of at_most, at_least and beside")
@@ -84,13 +93,13 @@ class Verdict:
     """The evaluation of a target.
 
     measured: None if the runs did not measure the value.
-    yardstick: the baseline that the value was divided by, if any.
+    baseline: the baseline that the value was divided by, if any.
     """
 
     target: Target
-    aim: str
+    limit: str
     measured: float | None = None
-    yardstick: str = ""
+    baseline: str = ""
     reached: bool = False
 
 
@@ -109,22 +118,39 @@ def evaluate(targets: Sequence[Target], found: Record) -> list[Verdict]:
 
 
 def evaluate_run(targets: Sequence[Target], run: Comparison) -> list[Verdict]:
-    """Evaluate the targets whose workload and server were part of the run."""
-    workloads = {WHOLE_RUN, *run.aborted, *(series.workload for series in run.series)}
-    if _at_rest_ms(run) is not None:
-        workloads.add(REST)
-    servers = {"", *(server.name for server in run.servers)}
-    return evaluate([each for each in targets if each.workload in workloads and each.server in servers], Record(run))
+    """Evaluate the targets that apply to the run."""
+    return evaluate([target for target in targets if applies(target, run)], Record(run))
+
+
+def applies(target: Target, run: Comparison) -> bool:
+    """Return whether the run attempted the target's workloads, on its server and on a baseline if it needs one."""
+    if target.workload == REST:
+        return _at_rest_ms(run) is not None
+    if target.workload == CALLS:
+        return bool(run.calls)
+    suffix = WITH_WORKERS if target.figure == _WORKERS_RATIO else ""
+
+    def attempted(workload: str, server: str) -> bool:
+        if workload in (WHOLE_RUN, *run.aborted):
+            return any(summary.name == server + suffix for summary in run.servers)
+        return run.of(workload, server + suffix) is not None
+
+    if target.beside and not any(attempted(target.workload, baseline) for baseline in target.beside):
+        return False
+    workloads = filter(None, (target.workload, target.beside_workload))
+    return all(attempted(workload, target.server or run.servers[0].name) for workload in workloads)
 
 
 def markdown(verdicts: Sequence[Verdict]) -> str:
     """Format the verdicts as a Markdown table."""
-    lines = ["| target | aim | measured | yardstick | |", "|---|---|---|---|---|"]
-    for verdict in verdicts:
-        measured = "-" if verdict.measured is None else _format_figure(verdict.measured)
-        result = "not measured" if verdict.measured is None else "**pass**" if verdict.reached else "**FAIL**"
-        lines.append(f"| {verdict.target.name} | {verdict.aim} | {measured} | {verdict.yardstick or '-'} | {result} |")
-    return "\n".join(lines)
+    return "\n".join([TABLE_HEAD, *map(format_row, verdicts)])
+
+
+def format_row(verdict: Verdict) -> str:
+    """Format a verdict as a row below `TABLE_HEAD`."""
+    measured = "-" if verdict.measured is None else _format_figure(verdict.measured)
+    result = "not measured" if verdict.measured is None else "**pass**" if verdict.reached else "**FAIL**"
+    return f"| {verdict.target.name} | {verdict.limit} | {measured} | {verdict.baseline or '-'} | {result} |"
 
 
 def _evaluate_target(target: Target, found: Record) -> Verdict:
@@ -181,13 +207,13 @@ def _ratio(comparison: Comparison, target: Target, server: str) -> float | None:
     return median(comparison.cpu_ratios(mine, theirs) or [0.0])
 
 
-def _compare_to_limit(target: Target, measured: float | None, yardstick: str) -> Verdict:
+def _compare_to_limit(target: Target, measured: float | None, baseline: str) -> Verdict:
     if target.at_most is not None:
-        aim, reached = f"at most {target.at_most:,g}", measured is not None and measured <= target.at_most
+        limit, reached = f"at most {target.at_most:,g}", measured is not None and measured <= target.at_most
     else:
         assert target.at_least is not None
-        aim, reached = f"at least {target.at_least:,g}", measured is not None and measured >= target.at_least
-    return Verdict(target, aim, measured, yardstick, reached)
+        limit, reached = f"at least {target.at_least:,g}", measured is not None and measured >= target.at_least
+    return Verdict(target, limit, measured, baseline, reached)
 
 
 def _figure(target: Target, comparison: Comparison | None, workload: str, server: str = "") -> float | None:
@@ -197,6 +223,10 @@ def _figure(target: Target, comparison: Comparison | None, workload: str, server
     server = server or target.server or comparison.servers[0].name
     if workload == WHOLE_RUN:
         return comparison.total(server, target.figure)
+    if workload == CALLS:
+        return comparison.calls.get(target.figure)
+    if target.figure == _WORKERS_RATIO:
+        return comparison.workers_ratio(workload, server)
     series = comparison.of(workload, server)
     if series is None or not (series.operations or target.figure == "failed"):
         return None

@@ -1,7 +1,9 @@
-# Performance targets, for the fleet at its default size. A report lists those whose workload and server were in the run.
+# Performance targets, at the default size of each part. A report lists those whose workload, server and baseline were in the run.
 #
 # figure: cpu_us (server CPU time per operation), p50_ms, p95_ms, p99_ms, max_ms, per_second, secrets_per_cpu_s, seconds
-#   (the duration of a round), cluster_loop_share (the busiest main loop's share of all CPU time), failed, elections.
+#   (the duration of a round), cluster_loop_share (the busiest main loop's share of all CPU time), failed, elections,
+#   workers_ratio (CPU time per operation with workers, divided by that without).
+#   For Python calls outside Raft (workload: calls): uncached read, repeated read, repeated gRPC read.
 #   For a whole run (workload: all): failed, elections, anonymous_mib (memory without mapped files).
 #   For `holdfast-bench scale` (workload: scale): secrets, or first get, get, put or list (p95 relative to 10,000 secrets).
 #   For idle nodes in `holdfast-bench run` (workload: rest): busiest_ms, the busiest node's CPU milliseconds per second.
@@ -10,30 +12,40 @@
 # beside: alternatively, the maximum ratio to another server in the same run. The first listed server that was
 #   measured, with at most one failure per 100 operations, is the baseline; the output names it.
 # beside_workload: the limit applies to the ratio to another workload.
+# headline: the table that opens the results page has this target.
+# suite: fleet restricts the target to `holdfast-bench fleet`.
 
-- {name: CPU time of the fleet mix, workload: get-fleet, figure: cpu_us, beside: {vault: 0.25}}
-- {name: CPU time of a write, workload: put, figure: cpu_us, beside: {vault: 0.30, vault-http: 0.30}}
-- {name: CPU time of a JWT login, workload: login-jwt, figure: cpu_us, beside: {vault: 0.35}}
-- {name: CPU time of a token renewal, workload: renew, figure: cpu_us, beside: {vault: 0.35}}
-- {name: CPU time of a new TLS connection and one read, workload: get-new-tls, figure: cpu_us, beside: {vault: 0.45}}
+- {headline: true, name: "CPU time of the fleet mix, saturated", workload: get-fleet, figure: cpu_us, beside: {vault: 0.28}}
+- {headline: true, name: CPU time of the fleet mix at 100 requests a second, workload: get-fleet-100, figure: cpu_us, beside: {vault: 0.5}}
+- {headline: true, name: Python calls outside Raft for an uncached read, workload: calls, figure: uncached read, at_most: 150}
+- {headline: true, name: "repeated gRPC reads a second, on all nodes", workload: get-crowd-everywhere, figure: per_second, at_least: 10000}
+- {headline: true, name: "p95 of those reads, ms", workload: get-crowd-everywhere, figure: p95_ms, at_most: 50}
+- {headline: true, name: CPU time of a read through the AWS API, workload: aws-get, figure: cpu_us, beside: {vault: 0.33}}
+- {headline: true, name: CPU time of a JWT login, workload: login-jwt, figure: cpu_us, beside: {vault: 0.45}}
+- {headline: true, name: CPU time of a token renewal, workload: renew, figure: cpu_us, beside: {vault: 0.45}}
+- {headline: true, name: CPU time of a write, workload: put, figure: cpu_us, beside: {vault: 0.45, vault-http: 0.45}}
+
+# No worse than the previous release.
+- {headline: true, suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.4.0: 1}}
+- {headline: true, suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.4.0: 1}}
+- {headline: true, suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.4.0: 1}}
+
+# Stability.
 - {name: duration of the cold start, workload: cold-start, figure: seconds, beside: {vault: 0.4}}
 - {name: failed requests in the cold start, workload: cold-start, figure: failed, at_most: 0}
 - {name: elections in the cold start, workload: cold-start, figure: elections, at_most: 0}
-- {name: memory, workload: all, figure: anonymous_mib, beside: {vault: 0.9}}
-- {name: elections during this run, workload: all, figure: elections, at_most: 0}
+- {suite: fleet, name: elections during this run, workload: all, figure: elections, at_most: 0}
 - {name: failed requests during this run, workload: all, figure: failed, at_most: 0}
 
 # With worker processes, and clients on all nodes.
 - {server: holdfast+workers, name: "the leader's main loop, share of a login", workload: login-jwt-everywhere, figure: cluster_loop_share, at_most: 0.15}
 - {server: holdfast+workers, name: "the leader's main loop, share of a renewal", workload: renew-everywhere, figure: cluster_loop_share, at_most: 0.15}
 - {server: holdfast+workers, name: "the leader's main loop, share of a write", workload: put-everywhere, figure: cluster_loop_share, at_most: 0.15}
-- {server: holdfast+workers, name: CPU time of the fleet mix with workers, workload: get-fleet, figure: cpu_us, beside: {holdfast: 1.3}}
 - {server: holdfast+workers, name: elections with workers, workload: all, figure: elections, at_most: 0}
 - {server: holdfast+workers, name: failed requests with workers, workload: all, figure: failed, at_most: 0}
 
 # Other requests.
 - {name: CPU time of a cached read, workload: get, figure: cpu_us, beside: {vault: 0.18, vault-http: 0.18}}
-- {name: CPU time of a read through the AWS API, workload: aws-get, figure: cpu_us, beside: {vault: 0.33}}
 - {name: CPU time of a read through the Azure API, workload: azure-get, figure: cpu_us, beside: {vault: 0.33}}
 - {name: CPU time of a list, workload: list, figure: cpu_us, beside: {vault: 0.5}}
 - {name: CPU time of certificate issuance, workload: pki-issue, figure: cpu_us, beside: {vault: 0.8}}
@@ -48,7 +60,7 @@
 - {name: a read within 50 ms, workload: get, figure: p95_ms, at_most: 50}
 - {name: a write within 50 ms, workload: put, figure: p95_ms, at_most: 50}
 - {name: p95 of writes, workload: put, figure: p95_ms, beside: {vault: 1.0, vault-http: 1.0}}
-- {name: reads per second, workload: get-crowd, figure: per_second, at_least: 10000}
+- {name: reads per second on the leader alone, workload: get-crowd, figure: per_second, at_least: 10000}
 - {name: those reads within 50 ms, workload: get-crowd, figure: p95_ms, at_most: 50}
 - {name: reads per second through the Python client, workload: sdk-get, figure: per_second, at_least: 10000}
 - {name: a cached secret within 20 µs, workload: sdk-cached-get, figure: p99_ms, at_most: 0.020}

@@ -14,13 +14,13 @@ from pathlib import Path
 
 from holdfast.benchmarks.calls import launcher
 from holdfast.benchmarks.fleet.cluster import HttpCluster
-from holdfast.benchmarks.fleet.population import HOT, Fleet, FleetSize, read_secret, sign_identities
+from holdfast.benchmarks.fleet.population import HOT, Fleet, read_secret, sign_identities
 from holdfast.benchmarks.load import run_closed_loop
+from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.benchmarks.wire.contract import Call, Connection
 
-UNCACHED = "uncached read"
 IN_FLIGHT = 48
 READS = 2000
 
@@ -60,7 +60,7 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
             uncached = [fleet.read(number % size.tokens, 1 + number // size.tokens) for number in range(reads)]
             over_grpc = [started.calls.get(0)] * reads
             return {
-                UNCACHED: _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), uncached),
+                "uncached read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), uncached),
                 "repeated read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), [hot] * reads),
                 "repeated gRPC read": _count(cluster, directory, cluster.connect_http2(_HTTP2_CONNECTIONS), over_grpc),
             }

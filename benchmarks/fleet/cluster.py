@@ -26,6 +26,8 @@ from holdfast.client import ClientConfig
 KEY_EXCHANGE = "prime256v1"
 """P-256 costs about as much as the usual default, X25519. A machine's OpenSSL configuration may prefer a slower one."""
 
+KINDS = ("holdfast", "workers", "older-workers", "vault")
+
 _SETUP_IN_FLIGHT = 128
 _SETUP_ATTEMPTS = 6
 _ELECTION_S = 60.0
@@ -46,12 +48,12 @@ def build_request(path: str, token: str, body: dict[str, Any] | None = None, exp
 
 
 class HttpCluster:
-    """The `Server` and the `Admin` for a started cluster, over HTTP/1.1. kind: holdfast, workers or vault."""
+    """The `Server` and the `Admin` for a started cluster, over HTTP/1.1."""
 
     def __init__(self, started: StartedHoldfast | StartedVault) -> None:
         self.started = started
         self.name = started.name
-        self.kind = "vault" if isinstance(started, StartedVault) else "workers" if started.workers else "holdfast"
+        self.kind = _classify(started)
         self.root_token = started.root_token
         self.addresses = started.cluster.addresses
         self._http1 = context(started.cluster.ca_file, "http/1.1")
@@ -156,6 +158,15 @@ class HttpCluster:
         if len(responses) < len(calls):
             raise ServerError(f"{self.name} rejected requests such as {calls[0].path.decode()}: {dict(failures)}")
         return [responses[number] for number in range(len(calls))]
+
+
+def _classify(started: StartedHoldfast | StartedVault) -> str:
+    """Return the kind of cluster, which decides the workloads that it runs."""
+    if isinstance(started, StartedVault):
+        return "vault"
+    if not started.workers:
+        return "holdfast"
+    return "older-workers" if started.ref else "workers"
 
 
 def _decode(response: bytes) -> dict[str, Any]:

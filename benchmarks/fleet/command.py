@@ -4,19 +4,33 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import click
 
-from holdfast.benchmarks import results_page, sample_secrets, targets
+from holdfast.benchmarks import sample_secrets, targets
+from holdfast.benchmarks.calls.count import count_calls, outside_raft
 from holdfast.benchmarks.compare import fill
 from holdfast.benchmarks.fleet import report
-from holdfast.benchmarks.fleet.cluster import HttpCluster
-from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE, Fleet, FleetSize, sign_identities
-from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, NATIVE_WORKLOADS, PLUGIN_SERVERS, WORKLOADS
-from holdfast.benchmarks.record import ServerSummary
-from holdfast.benchmarks.runner import Job, Runner, open_runner, publish, timed
+from holdfast.benchmarks.fleet.cluster import KINDS, HttpCluster
+from holdfast.benchmarks.fleet.parts import PARTS, ROUNDS, SECONDS, Part
+from holdfast.benchmarks.fleet.population import TARGET_NODES, Fleet, Identities, sign_identities
+from holdfast.benchmarks.fleet.workloads import NATIVE_WORKLOADS, PLUGIN_SERVERS, WORKLOADS
+from holdfast.benchmarks.record import Comparison, FleetConditions, FleetSize, ServerSummary
+from holdfast.benchmarks.runner import (
+    Job,
+    Runner,
+    check_option,
+    open_runner,
+    publish,
+    require_complete,
+    require_targets,
+    save,
+    timed,
+)
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.benchmarks.servers.plugin import plugin_setup
@@ -32,37 +46,36 @@ _HTTP2_CONNECTIONS = 8
 @click.command(context_settings={"show_default": True})
 @click.argument("names", metavar="[WORKLOAD]...", nargs=-1, type=click.Choice([*WORKLOADS, *NATIVE_WORKLOADS]))
 @click.option(
+    "--part",
+    "part_name",
+    default="all",
+    type=click.Choice(list(PARTS)),
+    help="The part of the results page. It selects the workloads, and the default servers, workers and size.",
+)
+@click.option(
     "--server",
     "specs",
     multiple=True,
-    default=["holdfast", "vault"],
     metavar="SERVER",
     help="A server to start: holdfast, holdfast@COMMIT, or vault (the `vault` command in PATH). May be repeated; the"
     " first is compared with the others.",
 )
-@click.option(
-    "--tokens", default=TARGET_SIZE.tokens, type=_COUNT, help="The number of tokens, each with its own entity."
-)
+@click.option("--tokens", type=_COUNT, help="The number of tokens, each with its own entity.")
 @click.option(
     "--policies",
-    default=TARGET_SIZE.policies,
     type=_COUNT,
     help="The number of applications, each with its own policy.",
 )
-@click.option(
-    "--secrets", default=TARGET_SIZE.secrets, type=_COUNT, help="The number of secrets, spread over the applications."
-)
+@click.option("--secrets", type=_COUNT, help="The number of secrets, spread over the applications.")
 @click.option(
     "--names",
     "listed",
-    default=TARGET_SIZE.names,
     type=click.IntRange(1, sample_secrets.IN_A_FOLDER),
     help="The number of additional secrets in the folder that is listed.",
 )
 @click.option("--nodes", default=TARGET_NODES, type=_COUNT, help="The number of nodes in each cluster.")
 @click.option(
     "--workers",
-    default=0,
     type=click.IntRange(0),
     help="Also start Holdfast with this many worker processes per node, and compare it with the first server.",
 )
@@ -76,8 +89,11 @@ _HTTP2_CONNECTIONS = 8
     type=click.Path(path_type=Path, exists=True, dir_okay=False),
     help="The program built from tests/plugins. Every server mounts it, which enables the plugin workloads.",
 )
-@click.option("--rounds", default=3, type=_COUNT, help="The number of rounds per server.")
-@click.option("--seconds", default=2.0, help="The length of a round. A warm-up of half this length comes first.")
+@click.option("--vault-mode", is_flag=True, help="Run Holdfast in Vault mode, as every part but `all` does.")
+@click.option("--rounds", default=ROUNDS, type=_COUNT, help="The number of rounds per server.")
+@click.option(
+    "--seconds", default=SECONDS, help="The length of a round. A warm-up of a fifth of this length comes first."
+)
 @click.option("--in-flight", default=48, type=_COUNT, help="The number of in-flight requests.")
 @click.option("--seed", default=1, help="The random seed.")
 @click.option(
@@ -88,27 +104,31 @@ _HTTP2_CONNECTIONS = 8
     show_default=False,
     help="The file with the performance targets.",
 )
-@click.option("--json", "json_file", type=_FILE, help="Save the results to this file.")
+@check_option
+@click.option("--json", "json_file", type=_FILE, help="Save the results to this file after each workload.")
 @click.option("--png", "png_file", type=_FILE, help="Plot the results to this file.")
-@click.option("--write", "page_file", type=_FILE, help="Replace the Fleet section of this results page.")
+@click.option("--write", "page_file", type=_FILE, help="Replace the part's section of this results page.")
 @click.option("--directory", type=click.Path(path_type=Path, exists=True), help="The folder for the nodes' data.")
 def fleet(
     *,
     names: Sequence[str],
+    part_name: str,
     specs: Sequence[str],
-    tokens: int,
-    policies: int,
-    secrets: int,
-    listed: int,
+    tokens: int | None,
+    policies: int | None,
+    secrets: int | None,
+    listed: int | None,
     nodes: int,
-    workers: int,
+    workers: int | None,
     python: str | None,
     plugin: Path | None,
+    vault_mode: bool,
     rounds: int,
     seconds: float,
     in_flight: int,
     seed: int,
     targets_file: Path,
+    check: bool,
     json_file: Path | None,
     png_file: Path | None,
     page_file: Path | None,
@@ -116,63 +136,116 @@ def fleet(
 ) -> None:
     """Compare Holdfast with Vault over the same HTTP API, with many tokens, policies and secrets.
 
-    Reports CPU time, throughput, memory, failed requests and elections. By default, the workloads of the results page
-    run, each on the servers that the page compares. A workload that is named runs on all servers.
+    Reports CPU time, throughput, memory, failed requests and elections. By default, the part's workloads run, each on
+    the servers that the page compares. A workload that is named runs on all servers. The whole fleet has 15,000 tokens,
+    1,000 policies and 100,000 secrets.
 
     \b
     Examples:
-      holdfast-bench fleet --workers 2 --write benchmarks/RESULTS.md
+      holdfast-bench fleet --part main --check --json main.json --write benchmarks/RESULTS.md
       holdfast-bench fleet get-fleet renew --tokens 5000 --secrets 20000
       holdfast-bench fleet get-fleet --server holdfast --rounds 30 --seconds 30
       holdfast-bench fleet get get-all-tokens put --server holdfast --workers 2
     """
     if plugin is None and PLUGIN_SERVERS.keys() & names:
         raise click.UsageError("the plugin workloads need a binary plugin: name it with --plugin")
-    defaults = DEFAULT_SERVERS | (PLUGIN_SERVERS if plugin else {})
-    size = FleetSize(tokens, policies, secrets, listed)
-    plan = Plan(rounds, seconds, seconds / 2, in_flight, 0.0, _HTTP2_CONNECTIONS, seed)
+    part = PARTS[part_name]
+    if names:
+        part = replace(part, workloads=dict.fromkeys(names, KINDS), single_round=(), counts_calls=False)
+    elif plugin:
+        part = replace(part, workloads={**part.workloads, **PLUGIN_SERVERS})
+    specs = specs or part.servers
+    workers = part.workers if workers is None else workers
+    vault_mode = vault_mode or part.vault_mode
+    size = FleetSize(
+        tokens or part.size.tokens,
+        policies or part.size.policies,
+        secrets or part.size.secrets,
+        listed or part.size.names,
+    )
+    conditions = FleetConditions(part_name, size, nodes, workers, vault_mode)
+    plan = Plan(rounds, seconds, seconds / 5, in_flight, 0.0, _HTTP2_CONNECTIONS, seed)
     # The threads exit after the servers have stopped, which ends an interrupted load.
-    with ThreadPoolExecutor() as threads, open_runner(directory) as runner:
+    with ThreadPoolExecutor() as threads, open_runner(directory) as runner, ExitStack() as stack:
         fleet_targets = targets.read(targets_file, targets.FLEET)
-        clusters = [_start(runner, spec, nodes, plugin) for spec in specs]
-        if python:
-            clusters.append(_start(runner, "holdfast", nodes, plugin, python=python))
-        if workers:
-            clusters.append(_start(runner, "holdfast", nodes, plugin, workers=workers))
+        start = partial(_start, runner, conditions, plugin)
+        with ThreadPoolExecutor() as starters:  # waits for every start, so that the runner stops every server
+            starting = [starters.submit(start, spec) for spec in specs]
+            if python:
+                starting.append(starters.submit(start, "holdfast", python=python))
+            if workers:
+                starting += [starters.submit(start, spec, workers=workers) for spec in part.servers_with_workers]
+            identities = sign_identities(size.tokens)
+            calls = _count_calls(specs[0], nodes) if part.counts_calls else {}
+        clusters = [future.result() for future in starting]
         for path, body in plugin_setup(plugin).items() if plugin else ():
             for cluster in clusters:
                 cluster.write(path, body)
-        run = runner.measure(
-            [ServerSummary(each.name, None, version=each.read_version()) for each in clusters],
-            _plan_jobs(_load(threads, clusters, size, seed), names, defaults, size),
-            plan,
-            lambda: {each.name: each.read_term() for each in clusters},
+        fleets = _load(threads, clusters, size, identities, seed)
+        for loaded in fleets.values():
+            stack.callback(loaded.close)
+        label = partial(replace, fleet=conditions, calls=calls)
+        run = label(
+            runner.measure(
+                [ServerSummary(each.name, None, version=each.read_version()) for each in clusters],
+                _plan_jobs(fleets, part, size),
+                plan,
+                lambda: {each.name: each.read_term() for each in clusters},
+                lambda so_far: save(_mark_unfinished(label(so_far), part), json_file),
+            )
         )
-        section = report.markdown(run, size, nodes, targets.evaluate_run(fleet_targets, run))
+        verdicts = targets.evaluate_run(fleet_targets, run)
+        publish(run, report.markdown(run, verdicts), json_file, png_file)
         if page_file is not None:
-            results_page.write(page_file, results_page.read(page_file), section)
-        publish(run, section, json_file, png_file)
+            report.write(page_file, run, fleet_targets)
+    require_complete(run)
+    if check:
+        require_targets(verdicts)
 
 
 def _start(
-    runner: Runner, text: str, nodes: int, plugin: Path | None, *, workers: int = 0, python: str = ""
+    runner: Runner, conditions: FleetConditions, plugin: Path | None, text: str, *, workers: int = 0, python: str = ""
 ) -> HttpCluster:
     spec = parse(text)
     if spec.address:
         raise ServerError("the fleet benchmark starts its own servers: use holdfast, holdfast@COMMIT or vault")
+    nodes = conditions.nodes
     with timed(f"{text}: start"):
         if spec.kind == "vault":
             return HttpCluster(runner.start(partial(StartedVault, nodes=nodes, bulk_load=True, plugin=plugin)))
         create = partial(
-            StartedHoldfast, nodes=nodes, ref=spec.commit, bulk_load=True, workers=workers, python=python, plugin=plugin
+            StartedHoldfast,
+            nodes=nodes,
+            ref=spec.commit,
+            bulk_load=True,
+            workers=workers,
+            python=python,
+            plugin=plugin,
+            vault_mode=conditions.vault_mode,
         )
         return HttpCluster(runner.start(create))
 
 
-def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, seed: int) -> dict[str, Fleet]:
+def _count_calls(server: str, nodes: int) -> dict[str, float]:
+    spec = parse(server)
+    if spec.kind != "holdfast":
+        return {}
+    with timed("counting Python calls"):
+        measured = count_calls(nodes, spec.commit)
+    return {kind: sum(outside_raft(counts).values()) for kind, counts in measured.items()}
+
+
+def _mark_unfinished(run: Comparison, part: Part) -> Comparison:
+    """List the remaining workloads as aborted, so that the file of an interrupted run does not look complete."""
+    measured = {series.workload for series in run.series}
+    remaining = {name: "the run ended early" for name in part.workloads if name not in measured}
+    return replace(run, aborted={**remaining, **run.aborted})
+
+
+def _load(
+    threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, identities: Identities, seed: int
+) -> dict[str, Fleet]:
     """Load a fleet into all clusters concurrently, because no single cluster keeps all cores busy."""
-    with timed("signing the JWTs"):
-        identities = sign_identities(size.tokens)
 
     def load(cluster: HttpCluster) -> Fleet:
         loaded = Fleet(cluster, size, identities, seed)
@@ -184,17 +257,16 @@ def _load(threads: Executor, clusters: Sequence[HttpCluster], size: FleetSize, s
     return {loaded.cluster.name: loaded for loaded in threads.map(load, clusters)}
 
 
-def _plan_jobs(
-    fleets: Mapping[str, Fleet], names: Sequence[str], defaults: Mapping[str, Sequence[str]], size: FleetSize
-) -> Iterator[Job]:
+def _plan_jobs(fleets: Mapping[str, Fleet], part: Part, size: FleetSize) -> Iterator[Job]:
     """Yield the jobs. The native workloads come last, because they may add secrets to the folder that is listed."""
     loaded = size.names
-    for name in sorted(names or defaults, key=NATIVE_WORKLOADS.__contains__):
-        clusters = [each.cluster for each in fleets.values() if names or each.cluster.kind in defaults[name]]
+    for name in sorted(part.workloads, key=NATIVE_WORKLOADS.__contains__):
+        clusters = [each.cluster for each in fleets.values() if each.cluster.kind in part.workloads[name]]
+        rounds = 1 if name in part.single_round else None
         if name in WORKLOADS:
-            yield WORKLOADS[name].bind(fleets, 1 if names else WORKLOADS[name].stretch), clusters
+            yield replace(WORKLOADS[name].bind(fleets), rounds=rounds), clusters
             continue
-        workload = NATIVE_WORKLOADS[name]
+        workload = replace(NATIVE_WORKLOADS[name], rounds=rounds)
         for each in fleets.values():
             fill(each.cluster.started, range(loaded, workload.secrets))
         loaded = max(loaded, workload.secrets)

@@ -5,14 +5,19 @@ from __future__ import annotations
 import base64
 import itertools
 import json
+import math
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import cached_property
 from random import Random
 from typing import Any
 
 from holdfast.benchmarks import sample_secrets
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
+from holdfast.benchmarks.isolation.kubernetes import kubernetes_mount_in_thread
+from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.servers import plugin
 from holdfast.benchmarks.servers.fixtures import ENCRYPT, IMPORT
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
@@ -35,32 +40,6 @@ _RULES = {
     "transit/encrypt/app-{}": ["update"],
     "pki/issue/app-{}": ["update"],
 }
-
-
-@dataclass(frozen=True)
-class FleetSize:
-    """The size of a fleet.
-
-    policies: also the number of applications, since each has one policy.
-    names: the number of secrets in the folder that the list workload lists.
-    """
-
-    tokens: int
-    policies: int
-    secrets: int
-    names: int
-
-    @property
-    def secrets_each(self) -> int:
-        """The number of secrets of each application."""
-        return max(1, self.secrets // self.policies)
-
-    def describe(self) -> str:
-        """Return the size as text for a report."""
-        return (
-            f"{self.tokens:,} tokens with entities, {self.policies:,} policies, {self.policies * self.secrets_each:,}"
-            f" secrets, and a folder of {self.names:,} names"
-        )
 
 
 TARGET_SIZE = FleetSize(tokens=15_000, policies=1000, secrets=100_000, names=sample_secrets.IN_A_FOLDER)
@@ -109,6 +88,16 @@ class Fleet:
         self._identities = identities
         self._tokens: list[str] = []
         self._random = Random(seed)  # shared by all rounds, so that no round repeats the cached requests of another
+        self._mocks = ExitStack()
+
+    def close(self) -> None:
+        """Stop the mock of Kubernetes, if it was started."""
+        self._mocks.close()
+
+    @cached_property
+    def pod_login(self) -> Call:
+        """A pod's Kubernetes login. The mock API outlasts the rounds, so that servers can reuse their connections."""
+        return self._mocks.enter_context(kubernetes_mount_in_thread(self.cluster, "kubernetes"))
 
     def setup_steps(self) -> dict[str, Callable[[], None]]:
         """Return the named steps that load the fleet, in order."""
@@ -127,6 +116,10 @@ class Fleet:
         weights = list(itertools.accumulate(1 / (rank + 1) for rank in numbers)) if skewed else None
         while True:
             yield from self._random.choices(numbers, cum_weights=weights, k=100)
+
+    def draw_arrivals_ns(self, per_second: int, seconds: float) -> list[int]:
+        """Return random send times. Their number is exact, so that all servers spread their idle work equally."""
+        return sorted(int(self._random.random() * seconds * 1e9) for _ in range(math.ceil(per_second * seconds)))
 
     def traffic(self, instances: int = 0, *, changes: float = 0.0, skewed: bool = False) -> Iterator[Call]:
         """Yield requests of the first `instances` instances, by default of all, for their applications' secrets.

@@ -3,20 +3,42 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from pathlib import Path
 
-from holdfast.benchmarks import report, targets
-from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE, FleetSize
+from holdfast.benchmarks import plot, report, results_page, targets
+from holdfast.benchmarks.fleet.parts import PARTS, ROUNDS, SECONDS
+from holdfast.benchmarks.fleet.population import TARGET_NODES
+from holdfast.benchmarks.fleet.workloads import FIXED_RATES
 from holdfast.benchmarks.record import Comparison
-from holdfast.benchmarks.results_page import FLEET_HEADING
 
 
-def markdown(run: Comparison, size: FleetSize, nodes: int, verdicts: Sequence[targets.Verdict]) -> str:
-    """Return the section: the size of the fleet, then the report."""
-    lines = [FLEET_HEADING, ""]
-    if (size, nodes) != (TARGET_SIZE, TARGET_NODES):
-        lines += [f"**The targets apply to another size:** {TARGET_NODES} nodes, {TARGET_SIZE.describe()}.", ""]
+def markdown(run: Comparison, verdicts: Sequence[targets.Verdict]) -> str:
+    """Return the section: the conditions of the fleet, then the report."""
+    fleet = run.fleet
+    assert fleet is not None
+    part = PARTS[fleet.part]
+    lines = [f"## {part.title}", ""]
+    is_short = run.plan.rounds < ROUNDS or run.plan.seconds < SECONDS
+    if is_short or not fleet.vault_mode or (fleet.size, fleet.nodes) != (part.size, TARGET_NODES):
+        conditions = f"{TARGET_NODES} nodes, Vault mode, {ROUNDS} rounds of {SECONDS:g} s, {part.size.describe()}"
+        lines += [f"{results_page.OTHER_CONDITIONS} They are defined for {conditions}.", ""]
+    mode = "on" if fleet.vault_mode else "off"
     lines += [
-        f"Written by `holdfast-bench fleet`: {size.describe()}.",
-        f"Each cluster has {nodes} nodes, TLS and a file audit device.",
+        f"Written by `holdfast-bench fleet --part {fleet.part}`: {fleet.size.describe()}.",
+        f"Each cluster has {fleet.nodes} nodes, TLS and a file audit device. Vault mode is {mode}.",
     ]
+    if fleet.workers:
+        lines.append(f"A node with workers has {fleet.workers} of them.")
     return "\n".join([*lines, report.markdown(run, verdicts)])
+
+
+def write(page_file: Path, run: Comparison, all_targets: Sequence[targets.Target]) -> None:
+    """Replace the run's section of the page, and the plot if that belongs to the section."""
+    assert run.fleet is not None
+    if FIXED_RATES.keys() & PARTS[run.fleet.part].workloads.keys():
+        plot_file = page_file.with_name(results_page.PLOT)
+        if any(series.workload in FIXED_RATES for series in run.series):
+            plot.draw_offered_load(run, FIXED_RATES, plot_file)
+        else:
+            plot_file.unlink(missing_ok=True)
+    results_page.write(page_file, markdown(run, targets.evaluate_run(all_targets, run)), all_targets)

@@ -18,7 +18,7 @@ from holdfast.benchmarks import sample_secrets
 from holdfast.benchmarks.fleet.cluster import build_request
 from holdfast.benchmarks.fleet.population import HOT, ISSUE, Fleet, read_secret
 from holdfast.benchmarks.histogram import Histogram
-from holdfast.benchmarks.load import LoadResult, run_closed_loop
+from holdfast.benchmarks.load import LoadResult, run_closed_loop, run_open_loop
 from holdfast.benchmarks.servers import plugin
 from holdfast.benchmarks.servers.contract import Server, ServerError
 from holdfast.benchmarks.servers.fixtures import ENCRYPT
@@ -34,6 +34,12 @@ CHANGES = 0.02
 STARTING = 500
 """The number of instances that start simultaneously in a cold start. The next group starts when they have finished."""
 
+FIXED_RATES = {f"get-fleet-{rate}": rate for rate in (100, 250, 500, 1000, 2000)}
+"""The requests a second of each open-loop workload."""
+
+_OVERTIME_S = 1.0
+"""How long after the end of a round an overloaded server is still sent overdue requests."""
+
 Ready = Callable[[Fleet, Plan], AbstractContextManager[RunLoad]]
 Requests = Callable[[Fleet], Iterable[Call]]
 
@@ -44,7 +50,6 @@ class FleetWorkload:
 
     holdfast_only: Vault lacks the API, and runs the `get` workload instead.
     kinds: the kinds of cluster that run it by default. once: as in `Workload`.
-    stretch: multiplies the length of its rounds in a default run, so that filling the caches does not dominate them.
     """
 
     name: str
@@ -53,9 +58,8 @@ class FleetWorkload:
     holdfast_only: bool = False
     kinds: tuple[str, ...] = ("holdfast", "vault")
     once: bool = False
-    stretch: int = 1
 
-    def bind(self, fleets: Mapping[str, Fleet], stretch: int = 1) -> Workload:
+    def bind(self, fleets: Mapping[str, Fleet]) -> Workload:
         """Return the workload for the given fleets, which are keyed by server name."""
 
         @contextmanager
@@ -63,7 +67,7 @@ class FleetWorkload:
             fleet = fleets[server.name]
             supported = not self.holdfast_only or isinstance(fleet.cluster.started, StartedHoldfast)
             with (self.ready if supported else _closed_loop(_cached_read))(fleet, plan) as run:
-                yield lambda seconds: run(seconds * stretch)
+                yield run
 
         return Workload(self.name, self.summary, ready, once=self.once)
 
@@ -102,6 +106,25 @@ def _closed_loop(
             for connection in connections:
                 connection.open()
             yield lambda seconds: run_closed_loop(connections, calls, in_flight, seconds)
+
+    return ready
+
+
+def _fixed_rate(per_second: int) -> Ready:
+    """Return the fleet's traffic as an open loop on all nodes. Waiting for a free connection counts as latency."""
+
+    @contextmanager
+    def ready(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
+        def run(seconds: float) -> LoadResult:
+            arrivals_ns = fleet.draw_arrivals_ns(per_second, seconds)
+            until = time.perf_counter() + seconds + _OVERTIME_S
+            due_ns = itertools.takewhile(lambda _due_ns: time.perf_counter() < until, arrivals_ns)
+            return run_open_loop(connections, fleet.traffic(changes=CHANGES), due_ns)
+
+        with _closing(fleet.cluster.connect_everywhere(plan.in_flight)) as connections:
+            for connection in connections:
+                connection.open()
+            yield run
 
     return ready
 
@@ -207,6 +230,7 @@ def _plugin_leases(fleet: Fleet) -> list[Call]:
     return [build_request(f"{plugin.MOUNT}/creds/web", fleet.token, expected='"password"')]
 
 
+_STATE_CHANGES = {"put": _writes, "login-jwt": _logins, "renew": _renewals}
 _ALL_KINDS = ("holdfast", "workers", "vault")
 _WORKLOADS = (
     FleetWorkload(
@@ -214,7 +238,10 @@ _WORKLOADS = (
         "96% reads, 2% logins and 2% writes on all nodes; tokens and secrets are drawn uniformly",
         _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES), _to_all_nodes),
         kinds=_ALL_KINDS,
-        stretch=3,
+    ),
+    *(
+        FleetWorkload(name, f"like get-fleet, at {rate} requests a second", _fixed_rate(rate))
+        for name, rate in FIXED_RATES.items()
     ),
     FleetWorkload(
         "get-fleet-skewed",
@@ -249,6 +276,7 @@ _WORKLOADS = (
     FleetWorkload("put", "one token writes new versions of secrets", _closed_loop(_writes)),
     FleetWorkload("login-approle", "AppRole logins", _closed_loop(lambda fleet: [fleet.cluster.calls.login_machine()])),
     FleetWorkload("login-jwt", "JWT logins of the fleet", _closed_loop(_logins)),
+    FleetWorkload("login-kubernetes", "logins of one service account", _closed_loop(lambda fleet: [fleet.pod_login])),
     FleetWorkload("renew", "token renewals of the fleet", _closed_loop(_renewals)),
     *(
         FleetWorkload(
@@ -257,7 +285,13 @@ _WORKLOADS = (
             _closed_loop(requests, _to_all_nodes),
             kinds=("holdfast", "workers"),
         )
-        for name, requests in (("put", _writes), ("login-jwt", _logins), ("renew", _renewals))
+        for name, requests in _STATE_CHANGES.items()
+    ),
+    *(
+        FleetWorkload(
+            f"{name}-single", f"like {name}, with one request in flight", _closed_loop(requests, in_flight_max=1)
+        )
+        for name, requests in _STATE_CHANGES.items()
     ),
     FleetWorkload("encrypt", "transit encryption of one value", _closed_loop(_encryptions)),
     FleetWorkload("pki-issue", "issuance of a P-256 key and certificate", _closed_loop(_certificates)),
@@ -290,6 +324,6 @@ NATIVE_WORKLOADS = {name: workload for name, workload in catalogue.WORKLOADS.ite
 """The other workloads, which use one token and each server's own API: gRPC, or Vault's over HTTP/2."""
 
 DEFAULT_SERVERS = {workload.name: workload.kinds for workload in _WORKLOADS} | dict.fromkeys(
-    ("get-crowd", "watch", "sdk-get", "sdk-cached-get"), ("holdfast",)
+    ("get-crowd", "get-crowd-everywhere", "watch", "sdk-get", "sdk-cached-get"), ("holdfast",)
 )
 """The workloads that run by default, each with the kinds of cluster that run it."""

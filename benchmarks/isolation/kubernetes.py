@@ -9,7 +9,8 @@ import json
 import re
 import ssl
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
 from holdfast.benchmarks.wire.contract import Call
@@ -48,6 +49,22 @@ async def kubernetes_mount(cluster: HttpCluster, path: str, *, review_s: float |
         server.close()
         for writer in writers:
             writer.transport.abort()
+
+
+@contextlib.contextmanager
+def kubernetes_mount_in_thread(cluster: HttpCluster, path: str) -> Iterator[Call]:
+    """Like `kubernetes_mount`, for a caller without an event loop. The API responds at once."""
+    stack = contextlib.AsyncExitStack()
+    with asyncio.Runner(loop_factory=asyncio.new_event_loop) as runner, ThreadPoolExecutor(1) as thread:
+        login = runner.run(stack.enter_async_context(kubernetes_mount(cluster, path, review_s=0)))
+        loop = runner.get_loop()
+        serving = thread.submit(loop.run_forever)
+        try:
+            yield login
+        finally:
+            loop.call_soon_threadsafe(loop.stop)
+            serving.result()
+            runner.run(stack.aclose())
 
 
 def _configure(cluster: HttpCluster, path: str, port: int) -> None:

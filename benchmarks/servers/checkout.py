@@ -8,21 +8,24 @@ import sys
 from pathlib import Path
 
 from holdfast.benchmarks.servers.contract import ServerError
+from holdfast.client.local_node import free_ports
 
 _ROOT = Path(__file__).resolve().parents[2]
+_EXCEPT_RESULTS = (":!benchmarks/RESULTS.md", ":!benchmarks/*.svg")
+_RELEASES = {"0.4.0": "63e784e5"}
 
 _CREATE = """
 import sys
 from pathlib import Path
 from holdfast.client.local import LocalCluster
-LocalCluster.create(Path(sys.argv[1]), int(sys.argv[2]))
+LocalCluster.create(Path(sys.argv[1]), int(sys.argv[2]), ports=[int(port) for port in sys.argv[3:]])
 """
 
 
 def check_out(ref: str, folder: Path) -> Path:
-    """Extract a commit into `folder`, and return the directory to prepend to PYTHONPATH."""
+    """Extract a commit or a release into `folder`, and return the directory to prepend to PYTHONPATH."""
     done = subprocess.run(
-        ["git", "-C", str(_ROOT), "archive", "--format=tar", f"{ref}^{{commit}}"],  # noqa: S607
+        ["git", "-C", str(_ROOT), "archive", "--format=tar", f"{_RELEASES.get(ref, ref)}^{{commit}}"],  # noqa: S607
         capture_output=True,
         check=False,
     )
@@ -35,8 +38,9 @@ def check_out(ref: str, folder: Path) -> Path:
 
 def create_cluster(source: Path, folder: Path, nodes: int) -> None:
     """Create a local cluster's files with the older commit's code, so that the configuration matches that commit."""
+    ports = free_ports(3 * nodes)  # chosen here, so that clusters that start together get different ones
     done = subprocess.run(
-        [sys.executable, "-c", _CREATE, str(folder), str(nodes)],
+        [sys.executable, "-c", _CREATE, str(folder), str(nodes), *map(str, ports)],
         env=environment(source),
         capture_output=True,
         text=True,
@@ -52,11 +56,11 @@ def environment(source: Path) -> dict[str, str]:
 
 
 def commit() -> str:
-    """Return the current commit, with `+` if the working tree is dirty, or an empty string outside a checkout."""
-    done = subprocess.run(
-        ["git", "-C", str(_ROOT), "describe", "--always", "--abbrev=40", "--dirty=+", "--exclude=*"],  # noqa: S607
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return done.stdout.strip()
+    """Return the current commit, with `+` if more than the results has changed, or "" outside a checkout."""
+    changes = _read_git("status", "--porcelain", "--untracked-files=no", "--", *_EXCEPT_RESULTS)
+    return _read_git("rev-parse", "--verify", "HEAD") + ("+" if changes else "")
+
+
+def _read_git(*arguments: str) -> str:
+    command = ["git", "-C", str(_ROOT), *arguments]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()

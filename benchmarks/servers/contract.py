@@ -9,6 +9,9 @@ from typing import Any, Protocol
 from holdfast.benchmarks.wire.contract import Call, Connection
 from holdfast.client import ClientConfig
 
+WITH_WORKERS = "+workers"
+"""The suffix of the name of a cluster whose nodes have worker processes."""
+
 
 class ServerError(Exception):
     """A server could not be started or prepared."""

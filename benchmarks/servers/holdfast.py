@@ -15,7 +15,7 @@ from typing import Any
 import yaml
 
 from holdfast.benchmarks.servers import checkout
-from holdfast.benchmarks.servers.contract import ServerError
+from holdfast.benchmarks.servers.contract import WITH_WORKERS, ServerError
 from holdfast.benchmarks.servers.fixtures import prepare
 from holdfast.benchmarks.servers.grpc_calls import GrpcCalls
 from holdfast.benchmarks.servers.plugin import install_plugin
@@ -26,9 +26,6 @@ from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalClusterError
 from holdfast.client.results import LogicalResponse
-
-WITH_WORKERS = "+workers"
-"""The suffix of the name of a cluster whose nodes have worker processes."""
 
 _ELECTED_S = 30.0
 _RESTARTED_S = 300.0
@@ -106,6 +103,7 @@ class StartedHoldfast(Holdfast):
         name = (f"holdfast@{ref}" if ref else "holdfast") + (WITH_WORKERS if workers else "")
         name += f"+{Path(python).name}" if python else ""
         folder.mkdir(parents=True)
+        self.ref = ref
         self.workers = workers
         self._folder = folder
         self.cluster = _create_cluster(folder, nodes, ref)
@@ -120,7 +118,7 @@ class StartedHoldfast(Holdfast):
             node.config_file.write_text(yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | settings))
         try:
             self.cluster.start()
-            self.cluster.wait_listening()
+            self.cluster.wait_listening(_RESTARTED_S)
             keys = self.cluster.initialize(shares=1, threshold=1)
             self.shares, self.root_token = keys.shares, keys.root_token
             self._unseal()

@@ -45,6 +45,7 @@ class Workload:
         UnsupportedFeature if the server lacks a feature that the workload needs.
     local: the workload sends no requests to the server.
     once: the load is a fixed amount of work, which runs in a single round without a warm-up.
+    rounds: the number of rounds, if it differs from the plan.
     """
 
     name: str
@@ -53,3 +54,4 @@ class Workload:
     secrets: int = SECRETS
     local: bool = False
     once: bool = False
+    rounds: int | None = None

@@ -95,6 +95,7 @@ STREAMS = (
     stream("get", f"read one of {SECRETS:,} secrets", _gets),
     stream("get-crowd", "read secrets with four times as many callers", _gets, crowd=True),
     stream("get-everywhere", "read secrets from all nodes, each of which serves them locally", _gets, everywhere=True),
+    stream("get-crowd-everywhere", "like get-crowd, on all nodes", _gets, everywhere=True, crowd=True),
     stream("put", f"write a new version of one of {SECRETS:,} secrets", _puts),
     stream("read-heavy", "95 reads to 5 writes", _mixed(0.95)),
     stream("write-heavy", "5 reads to 95 writes", _mixed(0.05)),

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +14,7 @@ from support.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets
 from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, PLUGIN_SERVERS
+from holdfast.benchmarks.results_page import PLOT
 from holdfast.benchmarks.workloads.contract import SECRETS
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -76,7 +78,7 @@ def test_a_comparison_is_reported_in_json_and_as_a_table(tmp_path: Path) -> None
     told = json.loads(told_in.read_text())
     assert set(told) == {"comparison", "scale"}
     told = told["comparison"]
-    assert set(told) == {"began", "commit", "machine", "plan", "servers", "series", "aborted"}
+    assert set(told) == {"began", "commit", "machine", "plan", "servers", "series", "aborted", "fleet", "calls"}
     rounds = [(series["workload"], len(series["rounds"])) for series in told["series"]]
     assert rounds == [("get", 2), ("get", 2), ("put", 2), ("put", 2)]
     for one in (one for series in told["series"] for one in series["rounds"]):
@@ -109,6 +111,23 @@ def test_a_replay_is_measured_and_decides_every_request_as_logged() -> None:
 
 
 @pytest.mark.exhaustive
+def test_calls_are_counted_by_function() -> None:
+    output = bench("calls", "--nodes=1", "--reads=200", "--functions=1000")
+    totals = {kind: int(calls) for kind, calls in re.findall(r"^(.+): (\d+) calls outside Raft", output, re.MULTILINE)}
+    assert totals["uncached read"] > totals["repeated read"] > 0
+    assert "holdfast.gateways." in output
+    assert "holdfast.cluster.raft." not in output
+
+
+@pytest.mark.exhaustive
+def test_check_fails_a_run_that_misses_a_target(tmp_path: Path) -> None:
+    file = tmp_path / "targets.yaml"
+    file.write_text("- {name: free reads, workload: get, figure: cpu_us, at_most: 0}")
+    with pytest.raises(AssertionError, match="1 of 1 targets were not met: free reads"):
+        bench("run", "get", "--nodes=1", "--rounds=1", "--seconds=0.1", "--warm-up=0", f"--targets={file}", "--check")
+
+
+@pytest.mark.exhaustive
 def test_reads_are_measured_during_login_storm() -> None:
     few = ["--rounds=1", "--seconds=1", "--warm-up=0.1", "--nodes=1"]
     table = bench("run", "calm", "login-storm", *few)
@@ -136,8 +155,9 @@ def test_every_default_fleet_workload_runs_on_its_servers(tmp_path: Path) -> Non
     size = ["--tokens=20", "--policies=4", "--secrets=12", "--names=30", "--nodes=1"]
     plan = ["--rounds=1", "--seconds=0.04", "--in-flight=4", f"--plugin={require('vault-test-plugin')}"]
     search = f"{os.environ['PATH']}:{Path(vault_command()).parent}"
-    section = bench("fleet", *size, *plan, f"--write={page}", f"--json={saved}", PATH=search)
-    assert page.read_text() == f"# Results\n\n{section}\n## Targets\n\nunchanged\n"
+    section = bench("fleet", "--vault-mode", *size, *plan, f"--write={page}", f"--json={saved}", PATH=search)
+    assert page.read_text().endswith(f"\n\n{section}\n## Targets\n\nunchanged\n")
+    assert "offered load" in (tmp_path / PLOT).read_text()
     assert "not measured" not in section
     assert ", with vault " in section
     run = json.loads(saved.read_text())["comparison"]

@@ -1,25 +1,33 @@
 """A comparison hides neither failures nor background work, and reports when it cannot confirm a target."""
 
+import itertools
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from pathlib import Path
 from random import Random
-from typing import Any
+from typing import Any, NoReturn
 
 import pytest
+from click.testing import CliRunner, Result
 
 from holdfast.benchmarks import browsing, compare, record, runner, targets
 from holdfast.benchmarks.fleet import report
-from holdfast.benchmarks.fleet.population import TARGET_NODES, TARGET_SIZE
+from holdfast.benchmarks.fleet.parts import PARTS
+from holdfast.benchmarks.fleet.population import TARGET_NODES
 from holdfast.benchmarks.histogram import Histogram
 from holdfast.benchmarks.load import LoadResult
 from holdfast.benchmarks.machine import Machine
-from holdfast.benchmarks.record import Comparison, Record, Round, Series, ServerSummary
+from holdfast.benchmarks.record import Comparison, FleetConditions, Record, Round, Series, ServerSummary
+from holdfast.benchmarks.results import results
+from holdfast.benchmarks.results_page import BUSY, OTHER_CONDITIONS, TITLE
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.workloads.contract import Plan, RunLoad, Workload
 
 MACHINE = Machine(2, "cpu", 1024, "6", "3.11", "ext4", False, 1.0, 0.0, 0.0)
 PLAN = Plan(rounds=2, seconds=1.0, warm_up_s=0.5, in_flight=48, per_second=0.0, connections=8, seed=1)
+PUBLISHED_PLAN = replace(PLAN, rounds=5, seconds=5.0)
+FLEET = FleetConditions("main", PARTS["main"].size, TARGET_NODES, workers=0, vault_mode=True)
 
 
 @dataclass(frozen=True)
@@ -40,7 +48,8 @@ def put_series(server: str, cpu_s: float, failed: int = 0) -> Series:
 
 
 def run_of(*series: Series) -> Comparison:
-    return Comparison("today", "", MACHINE, PLAN, [ServerSummary(each.server, None) for each in series], series)
+    servers = [ServerSummary(each.server, None, elections=0) for each in series]
+    return Comparison("today", "", MACHINE, PUBLISHED_PLAN, servers, series, fleet=FLEET)
 
 
 def verdict(run: Comparison, name: str) -> targets.Verdict:
@@ -78,7 +87,7 @@ def test_cpu_time_during_the_other_servers_rounds_is_reported(monkeypatch: pytes
 
     servers: list[Any] = [FakeServer("holdfast", [1]), FakeServer("vault", [2])]
     run = run_of(*compare.compare(servers, Workload("put", "", ready), PLAN, print))
-    assert "| **0.250** (0.250, 0.250) | 0.750 |" in report.markdown(run, TARGET_SIZE, TARGET_NODES, [])
+    assert "| **0.250** (0.250, 0.250) | 0.750 |" in report.markdown(run, [])
 
 
 def test_a_run_with_an_aborted_workload_does_not_claim_to_be_free_of_failures() -> None:
@@ -86,7 +95,7 @@ def test_a_run_with_an_aborted_workload_does_not_claim_to_be_free_of_failures() 
     aborted = replace(complete, aborted={"renew": "holdfast had no leader for 60 s"})
     assert verdict(complete, "failed requests during").reached
     assert not verdict(aborted, "failed requests during").reached
-    assert "**renew was aborted:** holdfast had no leader" in report.markdown(aborted, TARGET_SIZE, TARGET_NODES, [])
+    assert "**renew was aborted:** holdfast had no leader" in report.markdown(aborted, [])
 
 
 @pytest.mark.parametrize(("failed", "reached"), [(1, True), (2, False)])
@@ -95,13 +104,88 @@ def test_a_baseline_with_many_failures_confirms_no_target(failed: int, reached: 
     assert verdict(run, "CPU time of a write").reached is reached
 
 
-def test_a_report_warns_of_another_size_and_of_a_busy_machine() -> None:
-    run = run_of(put_series("holdfast", 1.0))
-    assert "\n**" not in report.markdown(run, TARGET_SIZE, TARGET_NODES, [])
-    assert "another size" in report.markdown(run, replace(TARGET_SIZE, tokens=20), TARGET_NODES, [])
-    assert "another size" in report.markdown(run, TARGET_SIZE, 1, [])
-    busy = replace(run, machine=replace(MACHINE, load_before=5.4))
-    assert "was busy" in report.markdown(busy, TARGET_SIZE, TARGET_NODES, [])
+def render(directory: Path, run: Comparison, *options: str) -> Result:
+    runner.save(run, directory / "run.json")
+    arguments = [str(directory / "run.json"), f"--write={directory / 'RESULTS.md'}", *options]
+    return CliRunner().invoke(results, arguments, catch_exceptions=False)
+
+
+@pytest.mark.parametrize(
+    ("change", "first_line"),
+    [
+        ({}, TITLE),
+        ({"machine": replace(MACHINE, load_before=5.4, other_cores=0.02)}, TITLE),
+        ({"machine": replace(MACHINE, load_before=5.4)}, BUSY),
+        ({"machine": replace(MACHINE, other_cores=0.5)}, BUSY),
+        ({"fleet": replace(FLEET, size=replace(FLEET.size, tokens=20))}, OTHER_CONDITIONS),
+        ({"fleet": replace(FLEET, nodes=1)}, OTHER_CONDITIONS),
+        ({"fleet": replace(FLEET, vault_mode=False)}, OTHER_CONDITIONS),
+        ({"plan": replace(PUBLISHED_PLAN, rounds=4)}, OTHER_CONDITIONS),
+        ({"plan": replace(PUBLISHED_PLAN, seconds=4.0)}, OTHER_CONDITIONS),
+    ],
+)
+def test_first_line_warns_of_a_run_that_must_not_be_published(
+    tmp_path: Path, change: dict[str, Any], first_line: str
+) -> None:
+    render(tmp_path, replace(run_of(put_series("holdfast", 1.0)), **change))
+    assert (tmp_path / "RESULTS.md").read_text().splitlines()[0] == first_line
+
+
+def test_a_part_keeps_the_figures_and_warnings_of_other_parts(tmp_path: Path) -> None:
+    page = tmp_path / "RESULTS.md"
+    page.write_text("# Results\n\n## Audit search\n\nunchanged\n")
+    main = run_of(put_series("holdfast", 1.0), put_series("vault", 4.0))
+    release = replace(FLEET, part="release", size=PARTS["release"].size)
+    render(tmp_path, replace(main, machine=replace(MACHINE, other_cores=1.0)))
+    render(tmp_path, replace(run_of(put_series("holdfast", 1.0)), fleet=release))
+    opening, *sections = page.read_text().split("\n## ")
+    assert opening.startswith(BUSY)
+    assert "| CPU time of a write | at most 0.45 | 0.25 | vault | **pass** |" in opening
+    assert "| CPU time of a JWT login | - | - | - | not measured |" in opening
+    assert sections[2] == "Audit search\n\nunchanged\n"
+    render(tmp_path, main)
+    assert page.read_text().startswith(TITLE)
+    assert page.read_text().split("\n## ")[2:] == sections[1:]
+
+
+@pytest.mark.parametrize("fleet", [FLEET, None])
+@pytest.mark.parametrize(("vault_cpu_s", "vault_failed", "exit_code"), [(4.0, 0, 0), (2.0, 0, 1), (4.0, 50, 1)])
+def test_check_fails_on_a_missed_or_unconfirmed_target(
+    tmp_path: Path, fleet: FleetConditions | None, vault_cpu_s: float, vault_failed: int, exit_code: int
+) -> None:
+    run = replace(run_of(put_series("holdfast", 1.0), put_series("vault", vault_cpu_s, vault_failed)), fleet=fleet)
+    assert render(tmp_path, run).exit_code == 0
+    checked = render(tmp_path, run, "--check")
+    assert checked.exit_code == exit_code
+    assert ("CPU time of a write" in checked.output) == bool(exit_code)
+
+
+def test_report_names_the_figures_in_which_vault_did_better() -> None:
+    assert "- put: CPU time\n" in report.markdown(run_of(put_series("holdfast", 2.0), put_series("vault", 1.0)), [])
+    assert "did better" not in report.markdown(run_of(put_series("holdfast", 1.0), put_series("vault", 2.0)), [])
+
+
+def test_default_parts_measure_every_headline_target_in_full() -> None:
+    parts = (PARTS["main"], PARTS["release"])
+    measured = {name for part in parts for name in part.workloads if name not in part.single_round}
+    headlines = {target.workload for target in targets.read(targets.DEFAULT, targets.FLEET) if target.headline}
+    assert headlines - measured == {targets.CALLS, targets.WHOLE_RUN}
+
+
+def test_results_and_other_load_are_reported_before_a_later_workload_crashes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "others_cpu_s", itertools.count(step=1e6).__next__)
+
+    def crash(*_arguments: object) -> NoReturn:
+        raise ProcessLookupError
+
+    servers: list[Any] = [FakeServer("holdfast")]
+    put = Workload("put", "", lambda *_: nullcontext(lambda _seconds: load_result()))
+    jobs = [(put, servers), (Workload("renew", "", crash), servers)]
+    saved: list[Comparison] = []
+    with runner.open_runner() as started, pytest.raises(ProcessLookupError):
+        started.measure([ServerSummary("holdfast", None)], jobs, PLAN, on_progress=saved.append)
+    assert [series.workload for series in saved[-1].series] == ["put"]
+    assert saved[-1].machine.shared
 
 
 def test_a_search_that_misses_its_matches_is_not_timed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -129,11 +213,12 @@ def test_worker_targets_judge_the_cluster_with_workers_and_are_omitted_without_i
 
     single = [series(name, "holdfast", 2.0) for name in ("get-fleet", "put-everywhere")]
     parallel = [series(name, "holdfast+workers", 2.5) for name in ("get-fleet", "put-everywhere")]
-    run = run_of(*single, *parallel)
-    assert verdict(run, "CPU time of the fleet mix with workers").measured == pytest.approx(1.25)
+    release = [series("get-fleet", "holdfast@0.4.0", 3.0), series("get-fleet", "holdfast@0.4.0+workers", 6.0)]
+    run = run_of(*single, *parallel, *release)
+    assert verdict(run, "factor by which workers").measured == pytest.approx(1.25 / 2)
     assert verdict(run, "the leader's main loop, share of a write").measured == pytest.approx(0.2)
     listed = targets.evaluate_run(targets.read(targets.DEFAULT), run_of(*single))
-    assert {(each.target.server, each.target.workload) for each in listed} == {("", "get-fleet"), ("", "all")}
+    assert {(each.target.server, each.target.workload) for each in listed} == {("", "all")}
 
 
 def test_a_workload_that_runs_once_has_no_warm_up_and_is_charged_its_own_elections() -> None:

@@ -37,9 +37,9 @@ BESIDE = Target("cpu", "get", "cpu_us", beside={"vault-http": 0.25, "holdfast@ol
 def test_first_available_baseline_is_used_and_named() -> None:
     mine, old, vault = series("get", "holdfast", 1), series("get", "holdfast@old", 2.5), series("get", "vault-http", 3)
     (only_old,) = evaluate([BESIDE], comparison(mine, old))
-    assert (only_old.yardstick, only_old.measured, only_old.reached) == ("holdfast@old", pytest.approx(0.4), True)
+    assert (only_old.baseline, only_old.measured, only_old.reached) == ("holdfast@old", pytest.approx(0.4), True)
     (both,) = evaluate([BESIDE], comparison(mine, old, vault))
-    assert (both.yardstick, both.measured, both.reached) == ("vault-http", pytest.approx(1 / 3), False)
+    assert (both.baseline, both.measured, both.reached) == ("vault-http", pytest.approx(1 / 3), False)
 
 
 def test_cpu_times_are_compared_round_by_round() -> None:

@@ -1,0 +1,108 @@
+"""The parts of the results page. Each is one run of `holdfast-bench fleet`, and has its own section."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from holdfast.benchmarks.fleet.population import TARGET_SIZE
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS
+from holdfast.benchmarks.record import FleetSize
+from holdfast.benchmarks.workloads.contract import SECRETS
+
+ROUNDS = 5
+SECONDS = 5.0
+"""The least that a published run may have."""
+
+RELEASE = "0.4.0"
+
+
+@dataclass(frozen=True)
+class Part:
+    """The workloads of a run, and the defaults of its options."""
+
+    title: str
+    workloads: Mapping[str, Sequence[str]]
+    """The kinds of cluster that run each workload."""
+    single_round: Collection[str] = ()
+    """The workloads that get only one round, to keep the run short."""
+    size: FleetSize = TARGET_SIZE
+    servers: Sequence[str] = ("holdfast", "vault")
+    workers: int = 0
+    servers_with_workers: Sequence[str] = ("holdfast",)
+    counts_calls: bool = False
+    vault_mode: bool = True
+
+
+def _select(*names: str) -> dict[str, Sequence[str]]:
+    return {name: DEFAULT_SERVERS[name] for name in names}
+
+
+_TENTH = FleetSize(tokens=1500, policies=100, secrets=10_000, names=SECRETS)
+_PLOT_ONLY = ("get-fleet-250", "get-fleet-1000", "get-fleet-2000")
+_SIZING = ("get", "get-all-tokens", "put-everywhere", "login-jwt-everywhere", "cold-start")
+
+_MAIN = Part(
+    "Fleet",
+    _select(
+        "get-fleet",
+        "get-fleet-100",
+        "get-fleet-500",
+        *_PLOT_ONLY,
+        "aws-get",
+        "get-single",
+        "renew-single",
+        "renew",
+        "put",
+        "login-jwt",
+        "login-kubernetes",
+        "get-crowd-everywhere",
+        "get-crowd",
+    ),
+    single_round=(*_PLOT_ONLY, "get-single", "renew-single", "login-kubernetes", "get-crowd"),
+    size=replace(TARGET_SIZE, names=SECRETS),
+    counts_calls=True,
+)
+_RELEASE = Part(
+    "Workers and the previous release",
+    {
+        "get-fleet": ("holdfast", "workers", "older-workers"),
+        "get-new-tls": ("holdfast",),
+        **dict.fromkeys(_SIZING, ("workers",)),
+    },
+    single_round=_SIZING,
+    size=_TENTH,
+    servers=("holdfast", f"holdfast@{RELEASE}"),
+    workers=2,
+    servers_with_workers=("holdfast", f"holdfast@{RELEASE}"),
+)
+_WORKERS = Part(
+    "Workers with the whole fleet",
+    {name: kinds for name, kinds in DEFAULT_SERVERS.items() if "workers" in kinds},
+    servers=("holdfast",),
+    workers=2,
+)
+_SINGLE = Part(
+    "One request in flight, and Kubernetes logins",
+    _select("get-single", "renew-single", "login-kubernetes"),
+    size=_TENTH,
+)
+_RECOVERY = Part("Snapshot and cold start", _select("snapshot", "cold-start"))
+_OTHER = Part(
+    "Other requests",
+    {
+        name: kinds
+        for name, kinds in DEFAULT_SERVERS.items()
+        if name not in (*_MAIN.workloads, *_RECOVERY.workloads) and kinds != ("holdfast", "workers")
+    },
+)
+
+PARTS = {
+    "main": _MAIN,
+    "release": _RELEASE,
+    "single": _SINGLE,
+    "workers": _WORKERS,
+    "recovery": _RECOVERY,
+    "other": _OTHER,
+    "all": Part(_MAIN.title, DEFAULT_SERVERS, vault_mode=False),  # older commits, which lack the mode, can run it
+}
