@@ -247,13 +247,14 @@ def server(context: click.Context, /, config: tuple[Path, ...], **flags: Any) ->
 @cli.command("rehearsal-node", hidden=True)
 @click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
 @click.option("--vault-config", type=_CONFIG, metavar="FILE", help="Vault's configuration file or folder.")
+@click.option("--plugin-directory", default="", metavar="DIRECTORY", help="The directory with the plugins' files.")
 @click.pass_context
-def rehearsal_node(context: click.Context, folder: Path, vault_config: Path | None) -> None:
+def rehearsal_node(context: click.Context, folder: Path, vault_config: Path | None, plugin_directory: str) -> None:
     """Run the throwaway node of `holdfast migrate rehearse` in an empty FOLDER, until standard input closes."""
     _prepare_process()
     from holdfast.server.rehearsal import run_rehearsal_node
 
-    context.exit(run_rehearsal_node(folder, vault_config))
+    context.exit(run_rehearsal_node(folder, vault_config, plugin_directory))
 
 
 cli.add_command(recover)

@@ -4,8 +4,8 @@ It is a development node with three differences: its audit devices discard their
 certificate in its folder, and it stops when standard input closes, so it does not outlive a client that is killed.
 Its key share exists only in memory, so the data in its folder cannot be decrypted afterwards.
 
-Once the node serves, it prints one line of JSON: its address, TLS files, root token and the notes about Vault's
-configuration.
+Once the node serves, it prints one line of JSON: its address, TLS files, root token, size limits, and the TTLs of
+Vault's configuration with the notes about it.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ from typing import Any
 
 import msgspec
 
-from holdfast.common import insecure
+from holdfast.common import insecure, json_codec
+from holdfast.common.durations import parse_seconds
+from holdfast.core.plugin.helpers import batches
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.server import config_file, dev
 from holdfast.server.audit_settings import DiscardingAuditSettings
@@ -30,32 +32,44 @@ from holdfast.server.event_loop import run_loop
 from holdfast.server.lifecycle import run
 from holdfast.server.telemetry.logging import configure
 
-_ADOPTED = ("default_lease_ttl", "max_lease_ttl", "insecure_settings")
+_ADOPTED = ("default_lease_ttl", "max_lease_ttl", "insecure_settings", "plugin_allowed_env", "plugin_allow_args")
 """The settings of Vault's configuration that affect what an import accepts or a request returns."""
 
 _DISK_RESERVE = "16MiB"
 
 
-def run_rehearsal_node(folder: Path, vault_config: Path | None) -> int:
+def run_rehearsal_node(folder: Path, vault_config: Path | None, plugin_directory: str) -> int:
     """Run the node in an empty folder, remove the folder, and return the exit code. Raises ConfigError."""
     if any(folder.iterdir()):
         raise ConfigError(f"{folder} is not empty, and the node deletes its folder: name an empty one")
     try:
-        return run_loop(_run(folder, vault_config))
+        return run_loop(_run(folder, vault_config, plugin_directory))
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-async def _run(folder: Path, vault_config: Path | None) -> int:
+async def _run(folder: Path, vault_config: Path | None, plugin_directory: str) -> int:
     review = config_file.Review({}, []) if vault_config is None else config_file.review(vault_config)
     options = dev.DevOptions(for_import=True, tls_only=True, log=LogConfig(level="error", format="console"))
     config = _restrict(dev.node_config(folder, options), review.document)
+    if plugin_directory:  # the node only checks the files: no plugin starts before an activation
+        config = msgspec.structs.replace(config, plugin_directory=plugin_directory, plugin_allow_node_user=True)
     configure(config.log, node_id=config.node_id)
     insecure.export(forbid=config.insecure_settings == "forbid")
     description = {
         "address": config.api.advertise,
         **msgspec.structs.asdict(config.api.tls),
         "seals": [provider["type"] for provider in review.document.get("seal", {}).get("providers", {}).values()],
+        "system": {
+            "default_ttl_s": int(parse_seconds(review.document.get("default_lease_ttl", "0")) or 0),
+            "max_ttl_s": int(parse_seconds(review.document.get("max_lease_ttl", "0")) or 0),
+        },
+        "limits": {
+            "data_bytes": json_codec.DATA_BYTES_MAX,
+            "batch_bytes": json_codec.DATA_BYTES_MAX,
+            "batch_items": batches.ITEMS_MAX,
+            "depth": json_codec.DEPTH_MAX,
+        },
         "notes": [
             {"severity": note.severity.name.lower(), "setting": note.setting, "text": note.text}
             for note in review.notes

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 
 import holdfast
 from holdfast.client.cli.output import plain
+from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application
 from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, TITLES, Finding, Level, Report
 
 _STYLE = """
@@ -35,6 +36,9 @@ _PAGE = """<!doctype html>
 <h1>Migration rehearsal</h1>
 <small>Holdfast {version}. Snapshot at Raft index {index:,}, with the digest {digest}.</small>
 <p class="verdict {state}">{verdict}</p>
+<table><tr><th>{columns}</tr>
+{applications}</table>
+<h2>Checks</h2>
 <table><tr><th>Check<th>Time<th>Examined</tr>
 {checks}</table>
 {sections}
@@ -55,9 +59,22 @@ def as_html(report: Report) -> str:
         digest=_escape(report.digest),
         state="ready" if report.is_ready else "difference",
         verdict=report.verdict,
+        columns="<th>".join(COLUMNS),
+        applications="".join(map(_format_application, report.applications)),
         checks="".join(checks),
         sections="\n".join(sections),
     )
+
+
+def _format_application(application: Application) -> str:
+    name, *cells = map(_escape, application.row)
+    requests = [
+        f"{route.operation} {min(group.paths)} ({group.count:,}): {route.outcome.status.label}"
+        + (route.outcome.reason and f"; {route.outcome.reason}")
+        for route, group in sorted(application.requests.items())
+    ]
+    details = _format_list(requests or ["The logs contain no login with this role."])
+    return f"<tr><td><details><summary>{name}</summary>{details}</details><td>{'<td>'.join(cells)}</tr>\n"
 
 
 def _format_section(level: Level, findings: Sequence[Finding]) -> str:

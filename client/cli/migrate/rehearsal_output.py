@@ -13,6 +13,7 @@ from holdfast.client.cli.migrate.output import LINES_MAX
 from holdfast.client.cli.migrate.rehearsal_html import as_html
 from holdfast.client.cli.output import table, to_json
 from holdfast.client.local_errors import LocalError
+from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application, Status
 from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, TITLES, Finding, Level, Report
 
 DIFFERENCES_FILE = "differences.txt"
@@ -30,6 +31,11 @@ def as_json(report: Report) -> dict[str, Any]:
         "verdict": report.verdict,
         "version": holdfast.__version__,
         "snapshot": {"digest": report.digest, "raft_index": report.raft_index},
+        "applications": [_describe_application(application) for application in report.applications],
+        "roles": [
+            {"path": path, "status": status.value, "reason": reason}
+            for path, (status, reason) in sorted(report.roles.items())
+        ],
         "checks": [asdict(check) | {"seconds": round(check.seconds, 3)} for check in report.checks],
         "findings": [
             asdict(finding) | {"level": finding.level.value, "examples": list(finding.examples)}
@@ -44,6 +50,7 @@ def as_text(report: Report, findings_max: int | None = LINES_MAX) -> str:
     rows = [(check.name, f"{check.seconds:.1f} s", check.summary) for check in report.checks]
     parts = [
         f"Rehearsal of the snapshot at Raft index {report.raft_index:,}",
+        _format_applications(report.applications, findings_max),
         table(("Check", "Time", "Examined"), rows),
         f"Accepted IDs that match nothing: {', '.join(report.unused_ids)}" if report.unused_ids else "",
         *(_format_section(TITLES[level], report.select(level), findings_max) for level in reversed(Level)),
@@ -67,6 +74,31 @@ def write_files(report: Report, folder: Path) -> None:
             (folder / name).write_text(text, encoding="utf-8", errors="backslashreplace")
         except OSError as error:
             raise LocalError(f"cannot write {folder / name}: {error.strerror}.", field="report") from None
+
+
+def _describe_application(application: Application) -> dict[str, Any]:
+    requests = [
+        {
+            "operation": route.operation,
+            "mount": route.mount,
+            "route": route.route,
+            "status": route.outcome.status.value,
+            "reason": route.outcome.reason,
+            "count": group.count,
+            "paths": sorted(group.paths),
+        }
+        for route, group in sorted(application.requests.items())
+    ]
+    counts = {status.value: application.count(status) for status in Status}
+    return {"name": application.name, "status": application.status.value, **counts, "requests": requests}
+
+
+def _format_applications(applications: Sequence[Application], rows_max: int | None) -> str:
+    rows = [tuple(map(one_line, application.row)) for application in applications[:rows_max]]
+    text = table(COLUMNS, rows) if rows else ""
+    if len(rows) < len(applications):
+        text += f"\nand {len(applications) - len(rows):,} more (use -report or -format=json to list all)"
+    return text
 
 
 def _format_section(title: str, findings: Sequence[Finding], findings_max: int | None) -> str:

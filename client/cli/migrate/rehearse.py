@@ -35,6 +35,20 @@ class _Terminated(BaseException):
     metavar="FILE",
     help="Vault's configuration file or folder. It is checked, and its TTLs and its auto-unseal seal are used.",
 )
+@click.option(
+    "--plugin-directory",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    metavar="DIRECTORY",
+    help="The directory with the plugins' files. They are checked against Vault's catalog, and are not run.",
+)
+@click.option(
+    "--plugin",
+    "plugins",
+    multiple=True,
+    metavar="TYPE/NAME=FILE",
+    help="Register a file in -plugin-directory for a type that is built into Vault, such as secret/consul. Can be"
+    " repeated.",
+)
 @key_options
 @accepted_option
 @click.option(
@@ -50,6 +64,8 @@ def rehearse(
     snapshot: Path,
     audit_logs: Sequence[Path],
     config: Path | None,
+    plugin_directory: Path | None,
+    plugins: Sequence[str],
     key_files: Sequence[Path],
     seal_config: Path | None,
     accepted: Path | None,
@@ -59,7 +75,8 @@ def rehearse(
 
     SNAPSHOT is the output of `vault operator raft snapshot save`. The command asks for the keys once, imports the
     snapshot and verifies the result. It replays each AUDIT_LOG, and evaluates every policy template for every entity
-    and the next renewal of every token. The report contains no secret values.
+    and the next renewal of every token. It uses each role and key that needs no other system. The report says for
+    each application whether its requests were executed, only authorized or not covered, and has no secret values.
 
     It needs the server package, but neither a cluster nor Vault. It contacts nothing but Vault's auto-unseal key,
     opens no audit device, and removes the node when it ends.
@@ -83,6 +100,7 @@ def rehearse(
     from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.rehearsal import run
     from holdfast.client.migration.rehearsal.node import throwaway_node
+    from holdfast.client.migration.rehearsal.plugins import register_plugins
     from holdfast.client.migration.replay.files import check_files
 
     # Everything that can fail is tried before several people enter their keys.
@@ -97,7 +115,8 @@ def rehearse(
         with _raising_on_termination(), ExitStack() as stack:
             stack.callback(line.end)
             stream = stack.enter_context(open_file(snapshot))
-            node = stack.enter_context(throwaway_node(holdfastd, config))
+            node = stack.enter_context(throwaway_node(holdfastd, config, plugin_directory))
+            register_plugins(node.client, plugin_directory, plugins)
             barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line, vault_config=config))
             report = run.rehearse(barrier, node, audit_logs, accepted_ids, line.print_message)
     except _Terminated as ended:

@@ -28,7 +28,7 @@ def replay(app: App, files: Sequence[Path]) -> int:
 
     \b
     Exit codes:
-      0  every request that can be compared has the same result
+      0  every request that can be compared is authorized as in Vault
       1  a file cannot be opened, or the files have no audit entry
       2  the cluster rejected the replay or became unavailable
       3  no difference, but results are unknown, lines are unreadable or the log is inconclusive

@@ -76,7 +76,7 @@ def _format_rest(count: int) -> Iterator[str]:
 def _format_summary(report: Report) -> Iterator[str]:
     different, unknown = (sum(one.requests for one in found) for found in (report.differences, report.unknowns))
     yield f"Requests: {report.requests:,}, from {report.first_time} to {report.last_time}"
-    yield f"  with the same result: {report.same:,}"
+    yield f"  authorized as in Vault: {report.same:,}"
     yield f"  with another result: {different:,}"
     yield f"  unknown: {unknown:,}"
     yield f"  not compared, such as failed logins: {report.not_compared:,}"

@@ -7,9 +7,12 @@ from pathlib import Path
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import make_id
+from holdfast.client.migration.rehearsal.coverage import EXTERNAL, Coverage
 from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, Finding, Level
+from holdfast.client.migration.replay.inventory import read_inventory
 from holdfast.client.migration.replay.report import Report
 from holdfast.client.migration.replay.run import replay
+from holdfast.client.migration.replay.sizes import SizeLimits
 from holdfast.client.sync import Client
 
 REPLAY = "replay"
@@ -25,14 +28,25 @@ _BATCH_FIX = "Make sure that it logs in again after a 403, or give it service to
 _LONGER_LOG = "Add logs of a period in which they were used, or test their clients."
 
 
-def check_logs(client: Client, files: Sequence[Path], progress: Callable[[str], None]) -> Generator[Finding, None, str]:
+def check_logs(
+    client: Client,
+    files: Sequence[Path],
+    progress: Callable[[str], None],
+    coverage: Coverage,
+    limits: SizeLimits | None,
+) -> Generator[Finding, None, str]:
     """Yield the requests that Holdfast would decide otherwise, and what the logs do not show. Return a summary."""
+    inventory = read_inventory(client)
+    inventory.limits = limits
+    methods = tuple(path for path, kind in inventory.mounts.items() if kind.startswith("auth/"))
+    coverage.roles.update(dict.fromkeys(inventory.roles, EXTERNAL))
+    coverage.logins.update(role for role in inventory.roles if role.startswith(methods))
     if not files:
         problem = "no audit log was given, so the requests of your applications were not checked"
         yield _gap("requests", problem, "Pass Vault's audit logs after the snapshot.")
         return "no log was given"
     try:
-        result = replay(client, files, progress)
+        result = replay(client, files, progress, inventory=inventory, observe=coverage.observe)
     except LocalError as error:  # the other checks' results have cost a key ceremony
         yield _unusable(error.message)
         return "stopped"
@@ -48,7 +62,7 @@ def check_logs(client: Client, files: Sequence[Path], progress: Callable[[str], 
         )
     yield from _find_gaps(result)
     period = f", from {result.first_time} to {result.last_time}" if result.requests else ""
-    return f"requests: {result.requests:,}, with the same result: {result.same:,}{period}"
+    return f"requests: {result.requests:,}, authorized as in Vault: {result.same:,}{period}"
 
 
 def _find_gaps(result: Report) -> Iterator[Finding]:

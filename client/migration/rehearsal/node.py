@@ -8,14 +8,18 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, NamedTuple
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
+from holdfast.client.migration.rehearsal.execution.api import Api
+from holdfast.client.migration.rehearsal.execution.trial import SystemSettings
+from holdfast.client.migration.replay.sizes import SizeLimits
 from holdfast.client.sync import Client
+from holdfast.common.tls import client_context
 from holdfast.proto.errors import HoldfastError, Unavailable
 
 _TIMEOUT_S = 120.0
@@ -41,10 +45,16 @@ class ThrowawayNode:
     notes: Sequence[ConfigNote]
     seals: Sequence[str]
     """The types of the auto-unseal providers in Vault's configuration."""
+    api: Api
+    system: SystemSettings
+    limits: SizeLimits
+    has_plugin_files: bool
 
 
 @contextmanager
-def throwaway_node(holdfastd: str, vault_config: Path | None) -> Iterator[ThrowawayNode]:
+def throwaway_node(
+    holdfastd: str, vault_config: Path | None, plugin_directory: Path | None = None
+) -> Iterator[ThrowawayNode]:
     """Run a node in a temporary folder. Raises LocalError if it cannot start."""
     with ExitStack() as stack:
         try:
@@ -52,6 +62,8 @@ def throwaway_node(holdfastd: str, vault_config: Path | None) -> Iterator[Throwa
             stack.callback(shutil.rmtree, folder, ignore_errors=True)
             log = stack.enter_context(tempfile.TemporaryFile())
             options = [] if vault_config is None else [f"--vault-config={vault_config}"]
+            if plugin_directory is not None:
+                options.append(f"--plugin-directory={plugin_directory.absolute()}")
             process = subprocess.Popen(  # noqa: S603 - the program is Holdfast's own
                 [holdfastd, "rehearsal-node", folder, *options],
                 stdin=subprocess.PIPE,
@@ -79,8 +91,21 @@ def throwaway_node(holdfastd: str, vault_config: Path | None) -> Iterator[Throwa
         )
         client = stack.enter_context(Client(config))
         notes = [ConfigNote(**note) for note in started["notes"]]
+        tls = client_context(cafile=started["ca_file"])
+        tls.load_cert_chain(started["cert_file"], started["key_file"])
+        api = stack.enter_context(closing(Api(f"https://{started['address']}", started["token"], tls)))
         try:
-            yield ThrowawayNode(client, config, vault_config is not None, notes, started["seals"])
+            yield ThrowawayNode(
+                client=client,
+                config=config,
+                has_vault_config=vault_config is not None,
+                notes=notes,
+                seals=started["seals"],
+                api=api,
+                system=SystemSettings(**started["system"]),
+                limits=SizeLimits(**started["limits"]),
+                has_plugin_files=plugin_directory is not None,
+            )
         except LocalError:
             raise
         except HoldfastError as error:  # its advice is for a cluster, and the log is about to be deleted

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import enum
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
+
+from holdfast.client.migration.rehearsal.coverage import Application, Outcome, Status
 
 EXAMPLES_MAX = 5
 
@@ -63,6 +66,9 @@ class Report:
     raft_index: int
     accepted: frozenset[str] = frozenset()
     checks: list[Check] = field(default_factory=list)
+    applications: list[Application] = field(default_factory=list)
+    roles: dict[str, Outcome] = field(default_factory=dict)
+    """Whether each role and key was used, by its path."""
     _findings: dict[str, Finding] = field(default_factory=dict)
 
     def add(self, findings: Iterable[Finding]) -> None:
@@ -94,7 +100,7 @@ class Report:
 
     @property
     def verdict(self) -> str:
-        """The conclusion, in one or two sentences."""
+        """The conclusion, and how much it rests on."""
         blockers, differences, unverified, accepted = (
             len(self.select(level)) for level in (Level.BLOCKER, Level.DIFFERENCE, Level.UNVERIFIED, Level.ACCEPTED)
         )
@@ -103,4 +109,6 @@ class Report:
         counts = f"Accepted: {accepted:,}. Unverified: {unverified:,}."
         if differences:
             return f"Not ready. Differences to fix or accept: {differences:,}. {counts}"
-        return f"Ready. No difference remains to be fixed or accepted. {counts}"
+        statuses = Counter(application.status for application in self.applications)
+        scope = ", ".join(f"{one.label}: {statuses[one]:,}" for one in Status if one is not Status.DIFFERENT)
+        return f"Ready, as far as checked. Applications {scope}. {counts}"

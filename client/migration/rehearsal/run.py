@@ -9,6 +9,8 @@ from pathlib import Path
 
 from holdfast.client.migration import accepted
 from holdfast.client.migration.rehearsal import logs
+from holdfast.client.migration.rehearsal.coverage import Coverage
+from holdfast.client.migration.rehearsal.execution.run import EXECUTION, execute
 from holdfast.client.migration.rehearsal.node import ThrowawayNode
 from holdfast.client.migration.rehearsal.renewals import RENEWALS, check_renewals
 from holdfast.client.migration.rehearsal.report import Check, Finding, Level, Report
@@ -74,9 +76,21 @@ def rehearse(
     run(MOUNTS, _counting(lambda counts: check_mounts(namespaces, counts)))
     unlocked = [namespace for namespace in namespaces if not is_locked(namespace, namespaces)]
     run(RENEWALS, _counting(lambda counts: check_renewals(node.client, unlocked, counts)))
-    run(logs.REPLAY, logs.check_logs(node.client, audit_logs, progress))
-    run(TEMPLATES, _counting(lambda counts: check_templates(node.client, unlocked, counts)))  # last, because it writes
+    coverage = Coverage()
+    run(logs.REPLAY, logs.check_logs(node.client, audit_logs, progress, coverage, node.limits))
+    # The remaining checks write to the node.
+    run(TEMPLATES, _counting(lambda counts: check_templates(node.client, unlocked, counts)))
+    system = node.system._replace(api_addr=_read_api_addr(namespaces[0].records))
+    run(EXECUTION, execute(node.api, system, unlocked, coverage))
+    report.applications = coverage.list_applications()
+    report.roles = coverage.roles
     return report
+
+
+def _read_api_addr(records: Records) -> str:
+    """Return the address that Vault's active node advertised, or "" if the snapshot does not tell."""
+    addresses = {records.peek_field(f"core/leader/{name}", "redirect_addr") for name in records.names("core/leader/")}
+    return str(addresses.pop() or "") if len(addresses) == 1 else ""
 
 
 def _counting(check: Callable[[Counter[str]], Iterator[Finding]]) -> _Check:
@@ -94,15 +108,17 @@ def _check_configuration(barrier: Barrier, node: ThrowawayNode) -> _Check:
 
 def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) -> _Check:
     try:
-        plan = importer.plan_import(barrier, progress)
+        plan = importer.plan_import(barrier, progress, importer.read_catalog(node.client))
         importer.begin_import(node.client, barrier)
         result = importer.run_import(node.client, barrier, plan, _CONCURRENCY, progress)
     except (SnapshotError, FailedPrecondition) as error:
         fix = "Correct it in Vault, and rehearse with a new snapshot."
         yield Finding(accepted.make_id(IMPORT, error.message), IMPORT, Level.BLOCKER, "snapshot", error.message, fix)
         return "stopped"
-    # The node has no plug-in files. `check_mounts` reports what uses them.
-    yield from (_from_import(finding) for finding in result.findings if finding.kind != FILE_KIND)
+    # Without the plugins' files, `check_mounts` reports what uses them.
+    yield from (
+        _from_import(finding) for finding in result.findings if node.has_plugin_files or finding.kind != FILE_KIND
+    )
     return f"objects: {result.imported.total():,}"
 
 

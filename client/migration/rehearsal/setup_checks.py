@@ -17,7 +17,7 @@ CONFIGURATION, MOUNTS = "configuration", "mounts"
 
 _BUILT_IN = ("system", "identity", "cubbyhole", "token", "agent_registry")
 _CATALOG = "core/plugin-catalog/"
-_INSTALL = "Install the plug-in on every node before the import, and test its clients after the activation."
+_INSTALL = "Install it on every node, run `holdfast migrate preflight`, and test its clients after the activation."
 
 
 def check_configuration(node: ThrowawayNode, seal_type: str) -> Iterator[Finding]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NamedTuple
@@ -22,6 +22,23 @@ _EXAMPLES_MAX = 3
 _BUILT_IN = ("sys/", "identity/", "cubbyhole/")
 _AFTER_AUTHORIZATION = ("renewal", "external", "certificate")
 _RENEWALS = ("auth/token/renew-self", "auth/token/renew-accessor")
+_IDENTITY_TOKEN = "identity/oidc/token/"  # noqa: S105 - a path
+
+
+class Observation(NamedTuple):
+    """The result of the comparison for one request."""
+
+    application: str
+    entry: Entry
+    decision: Decision
+    role: str = ""
+    """The path of the role or key that Vault used to serve it."""
+    kind: str = ""
+    """One of KINDS, or empty if it is authorized as in Vault."""
+    detail: str = ""
+
+
+Observer = Callable[[Observation], None]
 
 
 class _Difference(NamedTuple):
@@ -64,7 +81,8 @@ class _Requests:
 class Comparison:
     """Collects the differences and the coverage of a replay, and completes its report."""
 
-    def __init__(self, inventory: Inventory, changes: Changes, report: Report) -> None:
+    def __init__(self, inventory: Inventory, changes: Changes, report: Report, observe: Observer | None = None) -> None:
+        self._observe = observe
         self._inventory = inventory
         self._changes = changes
         self._report = report
@@ -72,7 +90,11 @@ class Comparison:
         self._used_mounts: set[str] = set()
         self._used_roles: set[str] = set()
         self._batch_applications: set[str] = set()
-        self._stored_roles = {role.lower() for role in inventory.roles}
+        self._stored_roles = {role.lower(): role for role in inventory.roles}
+        self._used_grants: set[tuple[str, str]] = set()
+        """The rule and the capability of each request that both sides authorize."""
+        self._wider_grants: dict[_Heading, Decision] = {}
+        """The decision behind each finding whose fix would remove a capability."""
 
     def add(self, entry: Entry, decision: Decision) -> None:
         """Compare one request."""
@@ -82,19 +104,35 @@ class Comparison:
         )
         if entry.call.batch and entry.verdict is Verdict.SERVED and len(self._batch_applications) < GROUPS_MAX:
             self._batch_applications.add(_name_application(entry))
-        missing_role = self._note_coverage(entry, decision) if entry.verdict is Verdict.SERVED else ""
+        if entry.verdict is not Verdict.DENIED:
+            self._used_grants.add((decision.rule, decision.operation))
         if decision.is_public and entry.verdict in (Verdict.FAILED, Verdict.DENIED):
-            self._report.not_compared += 1  # the handler checks a credential
-        elif (difference := self._compare(entry, decision, missing_role)) is None:
+            self.skip(entry)  # the handler checks a credential
+            return
+        role = self._note_coverage(entry, decision) if entry.verdict is Verdict.SERVED else ""
+        missing_role = "" if role in self._inventory.roles else role
+        if (difference := self._compare(entry, decision, missing_role) or _compare_size(entry)) is None:
             self._report.same += 1
         else:
             self._record(entry, decision, difference)
+        if self._observe is not None:
+            seen = Observation(_name_application(entry), entry, decision, role or _find_identity_role(entry))
+            self._observe(seen._replace(kind=difference.kind, detail=difference.detail) if difference else seen)
+
+    def skip(self, entry: Entry) -> None:
+        """Count a request that cannot be compared."""
+        self._report.not_compared += 1
+        if self._observe is not None:
+            detail = "the log lacks its credential or Vault's decision"
+            self._observe(Observation(_name_application(entry), entry, Decision(UNKNOWN), kind=UNKNOWN, detail=detail))
 
     def finish(self) -> None:
         """Add the findings and the coverage to the report."""
         merged: dict[_Heading, _Requests] = {}
         for (own, subjects), requests in self._groups.items():
             heading = own
+            if (grant := self._wider_grants.get(own)) and (grant.rule, grant.operation) in self._used_grants:
+                heading = own._replace(fix=suggest_fix(ALLOWED, "policy_in_use", grant))
             if (changed := self._changes.find(subjects, requests.first, requests.last)) is not None:
                 detail = f"{changed} changed between the requests and the snapshot"
                 fix = suggest_fix(UNKNOWN, "changed", Decision(UNKNOWN))
@@ -121,7 +159,7 @@ class Comparison:
         )
 
     def _note_coverage(self, entry: Entry, decision: Decision) -> str:
-        """Note the mount and the role that a served request used. Return the role's path if the cluster lacks it."""
+        """Note the mount and the role that a served request used. Return the role's path, if there is one."""
         mount = entry.call.namespace + decision.mount
         if (mount_type := self._inventory.mounts.get(mount)) is None:
             return ""
@@ -129,10 +167,11 @@ class Comparison:
         path = entry.call.path.removeprefix(decision.mount)
         if not (role := entry.has_result and find_used_role(mount_type, path, entry.role)):
             return ""
-        if (mount + role).lower() not in self._stored_roles:
-            return mount + role
-        self._used_roles.add((mount + role).lower())
-        return ""
+        role = mount + role
+        if (stored := self._stored_roles.get(role.lower())) is None:
+            return role
+        self._used_roles.add(role.lower())
+        return role if role in self._inventory.roles else stored
 
     def _compare(self, entry: Entry, decision: Decision, missing_role: str) -> _Difference | None:
         call, verdict, outcome = entry.call, entry.verdict, decision.outcome
@@ -160,6 +199,8 @@ class Comparison:
         return _with_policies(entry, decision, _Difference(DENIED, decision.cause, decision.detail))
 
     def _describe_missing_route(self, entry: Entry, decision: Decision) -> _Difference:
+        if entry.call.path.startswith("sys/raw/") and entry.call.policies == ("root",):
+            return _Difference(UNKNOWN, "raw", "a root token used sys/raw, as a rollback does, and Holdfast lacks it")
         if entry.call.path.startswith(_BUILT_IN) or not self._inventory.mounts.keys().isdisjoint(_prefixes(entry)):
             detail = decision.detail if decision.outcome == UNSUPPORTED else "Holdfast does not have this path"
             return _Difference(UNSUPPORTED, "path", detail, _mount_subjects(entry))
@@ -177,6 +218,8 @@ class Comparison:
         if key not in self._groups and len(self._groups) >= GROUPS_MAX:
             fix = "Fix the other findings, and replay the log again."
             key = _Heading(kind, "other applications", cause, call.operation, "", "", "", cause, fix), ()
+        elif (kind, cause) == (ALLOWED, "policy"):
+            self._wider_grants[key[0]] = decision
         request = _Requests(entry.time, entry.time, 1, [call.namespace + call.path])
         self._groups.setdefault(key, _Requests(entry.time, entry.time)).add(request)
 
@@ -184,6 +227,19 @@ class Comparison:
 def format_time(time: datetime) -> str:
     """Return a time in UTC as RFC 3339, in whole seconds."""
     return time.isoformat(timespec="seconds").replace("+00:00", "Z")
+
+
+def _compare_size(entry: Entry) -> _Difference | None:
+    if entry.excess is None or entry.verdict is not Verdict.SERVED:
+        return None
+    return _Difference(UNSUPPORTED if entry.excess.is_certain else UNKNOWN, "size", entry.excess.detail)
+
+
+def _find_identity_role(entry: Entry) -> str:
+    call = entry.call
+    if entry.verdict is not Verdict.SERVED or not call.path.startswith(_IDENTITY_TOKEN):
+        return ""
+    return f"{call.namespace}identity/oidc/role/{call.path.removeprefix(_IDENTITY_TOKEN)}"
 
 
 def _describe_grant(entry: Entry, decision: Decision) -> _Difference:

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from holdfast.client.migration.replay.dry_run import UNKNOWN
 from holdfast.client.migration.replay.inventory import Inventory
+from holdfast.client.migration.replay.sizes import Excess, find_excess
 
 T = TypeVar("T")
 
@@ -81,6 +82,7 @@ class Entry(NamedTuple):
     display_name: str
     role: str
     """The role or, without one, the user with which the token logged in."""
+    excess: Excess | None = None
 
 
 def parse_entry(entry: dict[str, Any], inventory: Inventory) -> Entry:
@@ -103,6 +105,7 @@ def parse_entry(entry: dict[str, Any], inventory: Inventory) -> Entry:
         _text(request, "mount_accessor"),
         _text(auth, "display_name"),
         role,
+        inventory.limits and find_excess(_get(request, "data", dict), _get(request, "headers", dict), inventory.limits),
     )
 
 

@@ -26,8 +26,11 @@ _FIXES = {
     (UNSUPPORTED, "path"): "Change the application to use a path that Holdfast serves: see 'Differences from Vault'.",
     (UNSUPPORTED, "operation"): "Change the request to one that Holdfast serves: see 'Differences from Vault'.",
     (UNSUPPORTED, "invalid_parameter"): "Remove or correct the parameter in the application's request.",
+    (UNSUPPORTED, "size"): "Have the application send smaller requests: see 'Request limits'.",
     (UNSUPPORTED, "role"): f"Create it in the cluster. {_SEE_IMPORT}",
     (ALLOWED, "policy"): 'Remove the capability from {rule}, or add a rule with "deny" for the path.',
+    (ALLOWED, "policy_in_use"): "Keep {rule}: the log shows requests that depend on it. If this request must stay"
+    " denied, block it at the load balancer.",
     (ALLOWED, "create"): 'Vault needs "create" here, and Holdfast accepts "update". Limit {rule} to existing objects.',
     (ALLOWED, "no_policy"): "No policy applies to this path. Block it at the load balancer if it must stay closed.",
     (ALLOWED, "renewal"): "Revoke the token if it must not be renewed.",
@@ -35,6 +38,9 @@ _FIXES = {
     (UNKNOWN, "identity"): "Run `holdfast migrate verify`, which compares entities and groups.",
     (UNKNOWN, "hashed_value"): "Add the parameter to the mount's audit_non_hmac_request_keys in Vault, and replay a"
     " newer log.",
+    (UNKNOWN, "size"): "Run `vault write sys/config/auditing/request-headers/content-length hmac=false`, and rehearse"
+    " with a newer log.",
+    (UNKNOWN, "raw"): "Nothing, if `holdfast migrate rollback` sent them. Any other tool must use the ordinary API.",
     (UNKNOWN, "external"): "Renew one of these tokens on an imported cluster that can reach that server.",
     (UNKNOWN, "certificate"): "Renew one of these tokens on the imported cluster, with its client certificate.",
 }

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.client.migration.replay.dry_run import hash_values
 from holdfast.client.migration.replay.roles import role_folders
+from holdfast.client.migration.replay.sizes import SizeLimits
 from holdfast.proto.errors import NamespaceLocked, NotFound
 
 if TYPE_CHECKING:
@@ -41,6 +42,8 @@ class Inventory:
     metadata_keys: set[str] = field(default_factory=set)
     """The keys of alias metadata that policy templates use."""
     has_network_rules: bool = False
+    limits: SizeLimits | None = None
+    """None if the sizes of requests are not checked."""
 
 
 def read_inventory(client: Client) -> Inventory:

@@ -9,7 +9,8 @@ _LOGIN = r"login(?:/.*)?"
 """A login names its role in a parameter, which is hashed. The new token's metadata has it in plaintext."""
 
 _USES: Mapping[str, Mapping[str, str]] = {
-    **{f"auth/{name}": {"role": _LOGIN} for name in ("approle", "aws", "azure", "gcp", "kubernetes")},
+    "auth/approle": {"role": "login|role/([^/]+)/secret-id"},
+    **{f"auth/{name}": {"role": _LOGIN} for name in ("aws", "azure", "gcp", "kubernetes")},
     **{f"auth/{name}": {"role": "login|oidc/callback"} for name in ("jwt", "oidc")},
     "auth/cert": {"certs": _LOGIN},
     "auth/token": {"roles": "create/([^/]+)"},
@@ -40,6 +41,6 @@ def role_folders(mount_type: str) -> Iterable[str]:
 def find_used_role(mount_type: str, path: str, login_role: str) -> str:
     """Return the path of the role that a request uses, or "". Both paths are relative to the mount."""
     for folder, pattern in _PATTERNS.get(mount_type, ()):
-        if (match := pattern.fullmatch(path)) and (name := match[1] if pattern.groups else login_role):
+        if (match := pattern.fullmatch(path)) and (name := match[1] if match.lastindex else login_role):
             return f"{folder}/{name}"
     return ""

@@ -22,6 +22,7 @@ from support.issuer import Issuer
 from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
+from holdfast.client.migration.rehearsal.coverage import Coverage
 from holdfast.client.migration.rehearsal.logs import check_logs
 from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.sync import Client
@@ -76,7 +77,11 @@ class Estate:
 
     def rehearse(self, log: Path) -> list[Finding]:
         """Return the differences that a rehearsal finds in a log."""
-        return [item for item in check_logs(self.client, [log], lambda _: None) if item.level is Level.DIFFERENCE]
+        return [
+            item
+            for item in check_logs(self.client, [log], lambda _: None, Coverage(), None)
+            if item.level is Level.DIFFERENCE
+        ]
 
     @contextlib.contextmanager
     def policy(self, name: str, text: str) -> Iterator[None]:

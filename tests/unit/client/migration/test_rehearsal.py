@@ -1,6 +1,7 @@
 """The parts of a rehearsal that need no node: IDs, the file of accepted differences, templates and arguments."""
 
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,13 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import finding_id, read_accepted
 from holdfast.client.migration.rehearsal import report
 from holdfast.client.migration.rehearsal.templates import Rule, find_rules, render
+from holdfast.client.migration.replay.changes import Changes
+from holdfast.client.migration.replay.comparison import Comparison
+from holdfast.client.migration.replay.dry_run import UNKNOWN, Decision
+from holdfast.client.migration.replay.entries import parse_entry
+from holdfast.client.migration.replay.inventory import Inventory
+from holdfast.client.migration.replay.report import Report
+from holdfast.client.migration.replay.sizes import SizeLimits, find_excess
 from holdfast.client.migration.snapshot.report import Finding, Severity
 
 
@@ -69,6 +77,42 @@ def test_templated_rules_are_found_in_hcl_and_json() -> None:
 def test_template_is_rendered_to_a_path_that_vault_can_serve(value: str, path: str | None) -> None:
     assert render("kv/{{ name }}/*", {"name": value}) == path
     assert render("kv/{{other}}/*", {"name": value}) is None
+
+
+@pytest.mark.parametrize(
+    ("data", "length", "is_certain"),
+    [
+        ({"a": UNKNOWN}, "", None),
+        ({"a": UNKNOWN}, "10001", True),
+        ({"a": "x" * 10_000}, "", True),
+        ({"a": [UNKNOWN] * 3}, "", False),
+        ({"a": [UNKNOWN] * 3}, "100", None),
+        ({"batch_input": [{}] * 5}, "20000", None),
+        ({"batch_input": [{}] * 6}, "", True),
+        ({"a": [[[1]]]}, "", True),
+    ],
+)
+def test_logged_request_is_compared_with_the_size_limits(data: dict, length: str, *, is_certain: bool | None) -> None:
+    limits = SizeLimits(data_bytes=10_000, batch_bytes=20_000, batch_items=5, depth=3)
+    excess = find_excess(data, {"content-length": [length or UNKNOWN]}, limits)
+    assert (excess and excess.is_certain) is is_certain
+
+
+@pytest.mark.parametrize(("errors", "advice"), [(["permission denied"], "Remove"), (["permission denied", ""], "Keep")])
+def test_advice_keeps_a_capability_that_the_log_shows_in_use(errors: list[str], advice: str) -> None:
+    result = Report()
+    comparison = Comparison(Inventory(), Changes(datetime.now(UTC)), result)
+    decision = Decision("allowed", operation="read", route="kv:{path}", rule="kv/*", rule_policies=("app",))
+    logged = {
+        "type": "response",
+        "time": "2026-01-01T00:00:00Z",
+        "auth": {"policies": ["app"]},
+        "request": {"operation": "read", "path": "kv/a"},
+    }
+    for error in errors:
+        comparison.add(parse_entry(logged | {"error": error}, Inventory()), decision)
+    comparison.finish()
+    assert [finding.fix.split()[0] for finding in result.findings] == [advice]
 
 
 def test_missing_server_is_reported_first(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
