@@ -55,6 +55,7 @@ from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.read_path import ReadPath
 from holdfast.core.request import Request, Response
@@ -112,7 +113,9 @@ class Core:
         self._build_write_stages()
         self._build_dispatcher(forwarder, submitter, main)
         self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.authorize, self._shield)
-        self._reads = ReadPath(self._intake, self._admission, self._write, self._dispatcher.hand_over)
+        batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
+        self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._dispatcher.hand_over)
+        self.is_batchable = batch.accepts
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer)
         self.probe = Probe(self._intake, self._admission)
@@ -270,6 +273,18 @@ class Core:
             self._in_flight -= 1
             if tenant is not None:
                 self._slots.share.release(tenant)
+
+    async def read_batch(self, requests: Sequence[Request]) -> dict[int, Response | HoldfastError]:
+        """Serve up to READS_MAX reads of several clients, and return their outcomes by index.
+
+        A read without an outcome has had no effect, and must be passed to `handle`. The only errors are AuditFailed and
+        Sealed. These reads take no request slots, so the caller must limit their number.
+        """
+        try:
+            self.check_serving()
+        except HoldfastError:
+            return {}
+        return await self._reads.serve_batch(requests)
 
     async def authenticate(self, request: Request) -> None:
         """Check only the token of a request, for a gateway that is about to parse a large request body.

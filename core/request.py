@@ -265,13 +265,7 @@ class StoredJson:
 
 
 class StoredField(Redacted, frozen=True):
-    """The location, in the engine's view, of the `StoredJson` field of a read response. It makes the response
-    cacheable.
-
-    The engine guarantees that the rest of the response depends only on the request path and on records read through
-    `StorageView.parsed`. Until one of those records changes, or until `ends`, the core serves the cached response with
-    the current content of `path` and does not call the engine.
-    """
+    """The location of a response's `StoredJson` field. Plugins may still set it, but it has no effect."""
 
     name: str
     path: str
@@ -296,7 +290,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     derived: a cache, supplied by an engine that will return the same response again. The core and the gateways store
         derived values in it, such as audit hashes, but never the data.
     stored_data: replaces `data` if that is a stored object with many values. Only with `HandlerContext.as_stored`.
-    stored: the field of `data` that is a `StoredJson`, if the response is cacheable.
+    stored: has no effect.
     status: the HTTP status of a response that reports failures or queued work; 0 for a normal response.
     act: an external side effect to run before responding. The operation must declare `writes`.
     follow_up: further writes before responding (`pipeline/follow_up.py`). For system engines only.

@@ -8,8 +8,30 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
+import msgspec
+
 Scope = MutableMapping[str, Any]
 Event = MutableMapping[str, Any]
 Receive = Callable[[], Awaitable[Event]]
 Send = Callable[[Event], Awaitable[None]]
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
+
+
+class Reply(msgspec.Struct):
+    """A complete response. Only HTTP/2 delivers trailers."""
+
+    status: int
+    headers: list[tuple[bytes, bytes]]
+    body: bytes
+    trailers: list[tuple[bytes, bytes]] | None = None
+
+    async def __call__(self, _scope: Scope, _receive: Receive, send: Send) -> None:
+        """Send the response, as an application."""
+        start = {"status": self.status, "headers": self.headers, "trailers": bool(self.trailers)}
+        await send({"type": "http.response.start", **start})
+        await send({"type": "http.response.body", "body": self.body})
+        if self.trailers:
+            await send({"type": "http.response.trailers", "headers": self.trailers})
+
+    def __repr__(self) -> str:
+        return f"<Reply {self.status}>"

@@ -11,7 +11,14 @@ from holdfast.core.http_settings import DEFAULT_SETTINGS, HttpSettings
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.azure.requests import is_azure_path
-from holdfast.gateways.common.call import AUDITED_HEADERS, LISTENER_TIMEOUT_S, PLUGIN_HEADERS, VAULT_MODE
+from holdfast.gateways.batched_reads import BatchedReads
+from holdfast.gateways.common.call import (
+    AUDITED_HEADERS,
+    LISTENER_TIMEOUT_S,
+    PLUGIN_HEADERS,
+    VAULT_MODE,
+    select_audited_headers,
+)
 from holdfast.gateways.common.limits import STALL_S
 from holdfast.gateways.grpc.web import is_grpc_web, serve_grpc_web
 from holdfast.gateways.http import tls
@@ -20,7 +27,7 @@ from holdfast.gateways.http.exchange import send_error
 from holdfast.gateways.http.server import Server
 from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.http.sockets import bind_tcp, bind_unix
-from holdfast.gateways.listener_rules import PUBLIC_METRICS_KEY, TIMEOUT_KEY, apply_rules, is_grpc
+from holdfast.gateways.listener_rules import PUBLIC_METRICS_KEY, TIMEOUT_KEY, ReadRules, apply_rules, is_grpc
 from holdfast.gateways.login_page import is_login_page, serve_login_page
 from holdfast.gateways.ui.gateway import is_ui_request, with_custom_headers
 from holdfast.gateways.vault.cors import serve_with_cors
@@ -76,13 +83,7 @@ class Gateways:
             LISTENER_TIMEOUT_S.set(scope[TIMEOUT_KEY])  # each request has its own task, and so its own context
         settings = DEFAULT_SETTINGS if self._get_settings is None else await self._get_settings()
         if audited := settings.audited_headers:
-            AUDITED_HEADERS.set(
-                tuple(
-                    (name, value.decode("latin-1"), audited[name])
-                    for raw_name, value in scope["headers"]
-                    if (name := raw_name.decode("latin-1")) in audited
-                )
-            )
+            AUDITED_HEADERS.set(select_audited_headers(scope["headers"], audited))
         if passed := settings.plugin_headers:
             PLUGIN_HEADERS.set(
                 tuple(
@@ -131,6 +132,7 @@ class Listener:
     address: a host and a port, or the path of a Unix socket. A host name binds all its addresses.
     cert_file, key_file: not read if the settings disable TLS.
     limit: the connection limit, if the listener shares it with others.
+    reads: serves ordinary reads instead of the application.
     """
 
     def __init__(
@@ -142,9 +144,11 @@ class Listener:
         key_file: Path,
         settings: ListenerSettings | None = None,
         limit: ConnectionLimit | None = None,
+        reads: BatchedReads | None = None,
     ) -> None:
         self._settings = settings or ListenerSettings(bind="")
         self._app = apply_rules(app, self._settings)
+        self._offer = None if reads is None else partial(reads.offer, ReadRules(self._settings))
         self._address = address
         self._cert_file = cert_file
         self._key_file = key_file
@@ -160,7 +164,13 @@ class Listener:
         context = self._create_tls_context()
         sockets = [socket.socket(fileno=descriptor) for descriptor in inherited] or self._bind()
         self._server = Server(
-            self._app, sockets, self._settings, tls_context=context, limit=self._limit, stall_s=STALL_S
+            self._app,
+            sockets,
+            self._settings,
+            tls_context=context,
+            limit=self._limit,
+            stall_s=STALL_S,
+            offer=self._offer,
         )
 
     @property

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Callable
+
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.grpc.frames import MessageTooLarge
 from holdfast.gateways.grpc.gateway import status_headers
@@ -24,6 +27,23 @@ _SNAPSHOT_UPLOADS = {
 }
 
 
+_READ_BYTES_MAX = 2048
+"""The largest body of a batched read, which holds a path."""
+
+AddHeaders = Callable[[int, Headers], Headers]
+
+
+class ReadRules:
+    """The settings of `apply_rules`, for batched reads, which bypass the application."""
+
+    def __init__(self, settings: ListenerSettings) -> None:
+        headers = settings.custom_response_headers
+        self.timeout_s = settings.request_duration_max_s or math.inf
+        self.body_bytes_max = min(settings.request_bytes_max or math.inf, _READ_BYTES_MAX)
+        self.forwarded_for = ForwardedFor(settings) if settings.x_forwarded_for_authorized_addrs else None
+        self.add_headers = _header_merger(headers) if headers else None
+
+
 def apply_rules(app: App, settings: ListenerSettings) -> App:
     """Wrap `app` for each setting that is in use. A listener with the default settings gets no wrapper."""
     if settings.unauthenticated_metrics_access:
@@ -35,7 +55,7 @@ def apply_rules(app: App, settings: ListenerSettings) -> App:
     if settings.x_forwarded_for_authorized_addrs:
         app = _resolve_client(app, ForwardedFor(settings))
     if settings.custom_response_headers:
-        app = _add_headers(app, settings.custom_response_headers)
+        app = _add_headers(app, _header_merger(settings.custom_response_headers))
     return app
 
 
@@ -97,8 +117,8 @@ def _limit_size(app: App, bytes_max: int) -> App:
     return serve
 
 
-def _add_headers(app: App, configured: dict[str, dict[str, tuple[str, ...]]]) -> App:
-    """Add the headers for the response's status. The most specific status wins."""
+def _header_merger(configured: dict[str, dict[str, tuple[str, ...]]]) -> AddHeaders:
+    """Return a function that adds the headers for a response's status. The most specific status wins."""
     by_status = {
         status: {name.lower().encode(): "; ".join(values).encode() for name, values in headers.items()}
         for status, headers in configured.items()
@@ -110,6 +130,10 @@ def _add_headers(app: App, configured: dict[str, dict[str, tuple[str, ...]]]) ->
             extra |= by_status.get(key, {})
         return [*(header for header in own if header[0] not in extra), *extra.items()]
 
+    return merge
+
+
+def _add_headers(app: App, merge: AddHeaders) -> App:
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         async def send_with_headers(event: Event) -> None:
             if event["type"] == "http.response.start":

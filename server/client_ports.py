@@ -8,6 +8,7 @@ from pathlib import Path
 
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.gateways.asgi import App
+from holdfast.gateways.batched_reads import BatchedReads
 from holdfast.gateways.http.connection_limit import ConnectionLimit
 from holdfast.gateways.listener import Listener
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners, parse_address
@@ -16,7 +17,7 @@ from holdfast.server.config import ConfigError, NodeConfig, client_listeners, pa
 class ClientPorts:
     """Serves an application on every client listener of a node. Listeners are named by the field of their address."""
 
-    def __init__(self, config: NodeConfig, app: App, limits: LimitRegistry) -> None:
+    def __init__(self, config: NodeConfig, app: App, limits: LimitRegistry, reads: BatchedReads | None = None) -> None:
         limit = ConnectionLimit()
         limits.add(limit)
         self._listeners = {
@@ -27,6 +28,7 @@ class ClientPorts:
                 key_file=Path(settings.tls_key_file),
                 settings=settings,
                 limit=limit,
+                reads=reads,
             )
             for field, settings in client_listeners(config).items()
         }

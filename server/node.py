@@ -57,6 +57,7 @@ from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
+from holdfast.gateways.batched_reads import BatchedReads
 from holdfast.gateways.common.health import HealthReport, state_of
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
@@ -770,7 +771,8 @@ class Node:
             overdue=self._raft.overdue,
             on_request=self._loop_lag.note_request,
         )
-        self._ports = ClientPorts(self._config, self._app, self._metrics.limits)
+        reads = BatchedReads(self._core, self._interceptor, self._loop_lag.note_request)
+        self._ports = ClientPorts(self._config, self._app, self._metrics.limits, reads)
         self._certificates.on_reload(self._ports.reload_certificates)
         self._certificates.on_reload(self._workers.reload_certificates)
         self._metrics_server = (

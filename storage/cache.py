@@ -132,23 +132,29 @@ class RecordCache:
                 watch.changed = True
 
     async def sealed(
-        self, keys: Sequence[bytes], read: Callable[[Sequence[bytes]], Awaitable[Sequence[bytes | None]]]
+        self,
+        keys: Sequence[bytes],
+        read: Callable[[Sequence[bytes]], Awaitable[Sequence[bytes | None]]],
+        bytes_max: int,
     ) -> Sequence[bytes | None]:
-        """Return records in their encrypted form, calling `read` for those that are not cached."""
-        values = [*map(self._sealed.get, keys)]
-        if None not in values:
-            return values
-        indexes = [index for index, value in enumerate(values) if value is None]
-        applies, missing = self.applies, await read([keys[index] for index in indexes])
-        for index, value in zip(indexes, missing, strict=True):
-            values[index] = value
-            if value is not None and len(value) <= _SEALED_BYTES_MAX and applies == self.applies:
-                self._drop_sealed(keys[index])
-                self._sealed[keys[index]] = value
-                self._sealed_bytes += _SEALED_ENTRY_BYTES + len(keys[index]) + len(value)
-        while self._sealed_bytes > self._sealed_bytes_max:
-            self._drop_sealed(next(iter(self._sealed)))
-        return values
+        """Return records in their encrypted form, calling `read` for those that are not cached.
+
+        bytes_max: a larger record is returned empty, and is not read again until it changes. It must not vary.
+        """
+        found = {key: self._sealed.get(key) for key in keys}
+        if None in found.values():
+            applies = self.applies
+            missing = [key for key, value in found.items() if value is None]
+            for key, stored in zip(missing, await read(missing), strict=True):
+                if stored is None:
+                    continue
+                value = found[key] = stored if len(stored) <= bytes_max else b""
+                if len(value) <= _SEALED_BYTES_MAX and applies == self.applies and key not in self._sealed:
+                    self._sealed[key] = value
+                    self._sealed_bytes += _SEALED_ENTRY_BYTES + len(key) + len(value)
+            while self._sealed_bytes > self._sealed_bytes_max:
+                self._drop_sealed(next(iter(self._sealed)))
+        return [*map(found.get, keys)]
 
     def _drop_sealed(self, key: bytes) -> None:
         if (value := self._sealed.pop(key, None)) is not None:
@@ -176,8 +182,11 @@ class RecordCache:
 
     def value(self, name: Hashable) -> Any:
         """Like `find`, but return only the value."""
-        cached = self.find(name)
-        return None if cached is None else cached.value
+        cached = self._values.get(name)
+        if cached is None or (cached.valid_at != self.applies and self.find(name) is None):
+            return None
+        cached.used = True
+        return cached.value
 
     def admits(self, name: Hashable) -> bool:
         """Return whether an `of_engine` value should be cached: there is room, or it was recently needed before.

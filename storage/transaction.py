@@ -41,7 +41,7 @@ _COUNTED_AT_ONCE = 50
 _RECENT_READS_MAX = 64
 """The number of reads among which the cause of an error is looked for."""
 
-_PARSED_BYTES = 600
+PARSED_BYTES = 600
 """The approximate size of the objects that hold a parsed record, and of the values derived from it."""
 
 LIST_LIMIT_MAX = 10_000
@@ -226,7 +226,7 @@ class Transaction:
             watch = self._cache.watch(key)  # watch before reading
             watch.revision, record = await Transaction._opened(self, key)
             try:
-                size_bytes = getattr(parse, "cached_bytes", _PARSED_BYTES) + EXPANSION * len(record or b"")
+                size_bytes = getattr(parse, "cached_bytes", PARSED_BYTES) + EXPANSION * len(record or b"")
                 kept = CachedValue(parse(record), (watch,), size_bytes, of_engine=bytes_max is not None)
             except BaseException:
                 self._rely_on(CachedValue(None, (watch,)))
@@ -246,7 +246,7 @@ class Transaction:
             if self._cache is None or watch is None:
                 return record is not None
             watch.revision = 0 if record is None else record.revision
-            kept = CachedValue(record is not None, (watch,), _PARSED_BYTES)
+            kept = CachedValue(record is not None, (watch,), PARSED_BYTES)
             self._cache.keep(key, kept)
         self._rely_on(kept)
         return bool(kept.value)
@@ -299,28 +299,6 @@ class Transaction:
             watches = dict.fromkeys(watch for kept in self._relied_on if kept is not omitted for watch in kept.watches)
             self._cache.keep(name, CachedValue(value, tuple(watches), size_bytes))
 
-    @property
-    def used(self) -> int:
-        """The number of cached values that this transaction has used."""
-        return len(self._relied_on)
-
-    def cache_admits(self, name: Hashable) -> bool:
-        """Return whether a secrets engine's result is worth passing to `cache_put_result`."""
-        return self._cache is not None and self._cache.admits(name)
-
-    def cache_put_result(self, name: Hashable, value: Any, since: int) -> None:
-        """Cache a secrets engine's result until one of the records that it depends on changes.
-
-        Its dependencies are the records behind the cached values that the transaction used to compute it.
-
-        since: the value of `used` before the computation. Only cached values used after that count.
-        """
-        if self._cache is not None and not self._written:
-            used = self._relied_on[since:]
-            watches = tuple(watch for kept in used for watch in kept.watches)
-            size_bytes = sum(kept.size_bytes for kept in used) // 2  # it shares most of their objects
-            self._cache.keep(name, CachedValue(value, watches, size_bytes, of_engine=True))
-
     def cache_peek(self, name: Hashable) -> Any:
         """Return the value that `cache_put` cached under a name, without counting its records as read by this
         transaction.
@@ -347,23 +325,8 @@ class Transaction:
         return level_of(None if record is None else record.value)
 
     def physical(self, path: str) -> bytes:
-        """Return the encrypted storage key of a path, for reading with `opened`. Retain it no longer than a cached
-        value.
-        """
+        """Return the encrypted storage key of a path. Retain it no longer than a cached value."""
         return self._key(path)
-
-    async def opened(self, keys: Sequence[bytes]) -> Sequence[bytes | None]:
-        """Return the committed plaintext under each encrypted storage key, or None.
-
-        These reads do not become preconditions, so they are valid only while nothing has been applied since this
-        transaction began (`undisturbed`).
-        """
-        read = self._reader.values
-        sealed = await (read(keys) if self._cache is None else self._cache.sealed(keys, read))
-        try:
-            return self._barrier.decrypt_all(keys, sealed)
-        except UnknownTerm:  # the slower path loads the newest keyring first
-            return [(await self._opened(key))[1] for key in keys]
 
     def put(self, path: str, value: bytes) -> None:
         """Store plaintext at a path. Raise InvalidArgument if the transaction's writes exceed MAX_BATCH_BYTES."""

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_CACHED_BYTES_MAX = 1024
+CACHED_BYTES_MAX = 1024
 """The maximum size of an engine record whose parsed value is cached, because thousands of them are cached."""
 
 
@@ -42,7 +42,7 @@ class View:
         return self._transaction.probe(f"{self._prefix}/{path}")
 
     def parsed(self, path: str, parse: Callable[[bytes | None], T]) -> Coroutine[Any, Any, T]:
-        return self._transaction.parsed(f"{self._prefix}/{path}", parse, bytes_max=_CACHED_BYTES_MAX)
+        return self._transaction.parsed(f"{self._prefix}/{path}", parse, bytes_max=CACHED_BYTES_MAX)
 
     def put(self, path: str, value: bytes) -> None:
         self._transaction.put(self._absolute(path), value)

@@ -193,7 +193,7 @@ class Consensus(Protocol):
         ...
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Return the values of several records. Cheaper than one `get` for each."""
+        """Return the values of several records. Cheaper than one `get` for each, and it yields likewise."""
         ...
 
     async def children(self, prefix: bytes, after: bytes, limit: int) -> list[tuple[bytes, bool, bool]]:

@@ -99,6 +99,9 @@ _SPLIT_CLUSTER_ADVICE = (
     " there are now two clusters. See docs/operations/quorum-recovery.md"
 )
 
+_VALUES_AT_ONCE = 16
+"""The number of records that are fetched before their size is known."""
+
 _EARLY_S = 0.002
 """How early a uvloop timer can fire, in seconds: uvloop counts whole milliseconds. An early tick does nothing and has
 to be repeated.
@@ -449,7 +452,13 @@ class RaftNode:
         return record
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        return self._running().machine.values(keys)
+        values: list[bytes | None] = []
+        for first in range(0, len(keys), _VALUES_AT_ONCE):
+            part = self._running().machine.values(keys[first : first + _VALUES_AT_ONCE])
+            values += part
+            if sum(map(len, filter(None, part))) > LARGE_RECORD_BYTES:
+                await asyncio.sleep(0)
+        return values
 
     @property
     def state(self) -> StateMachine:

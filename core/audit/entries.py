@@ -6,7 +6,7 @@ number in the request and response, the token and its accessor are HMACs.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from functools import lru_cache
 from typing import Any, Literal
 
 import msgspec
@@ -132,8 +132,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
             fields = {"time": self.time, "type": "event", "node_id": self.node_id}
             return _ENCODER.encode(fields | {"event": self.operation, "data": self.data})
         if not self.about:
-            address = msgspec.Raw(encode_address(self.remote_address))
-            self.about.append(_encode_request(self, self.request_id, self.path, address))
+            self.about.append(_encode_request(self))
         result = b""
         if kind == "response":
             if self.vault is not None:
@@ -151,12 +150,17 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
             result += b"," + _ENCODER.encode({name: value for name, value in rejection.items() if value})[1:-1]
         return b"".join((start_of(kind, self.time), self.about[0], result, b"}"))
 
-    def about_others(self) -> Sequence[bytes]:
-        """Return the encoded request fields as a template, with gaps for the request ID, path and client address.
-
-        Audit entries that differ only in those three values reuse the template.
-        """
-        return _encode_request(self, *[msgspec.Raw(_GAP)] * 3).split(_GAP)
+    def encode_pair(self, request_start: bytes, response_start: bytes) -> tuple[bytes, bytes]:
+        """Return both lines of an allowed request whose response has only data, given the `start_of` each."""
+        about = _encode_request(self)
+        data = _ENCODER.encode(self.response)
+        rest = b',"warnings":0' if self.vault is None else self.vault.mount
+        return b"%b%b}" % (request_start, about), b'%b%b,"response":{"data":%b%b}}' % (
+            response_start,
+            about,
+            data,
+            rest,
+        )
 
     def __repr__(self) -> str:
         return f"<AuditEntry {self.type} request_id={self.request_id!r}>"
@@ -165,22 +169,12 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True):
 _ENCODER = msgspec.json.Encoder(enc_hook=float)  # numbers that preserve their spelling become floats
 
 
-_GAP = b"\0"
-"""A placeholder for a value to insert later. Encoded JSON never contains this byte."""
-
-
 def start_of(kind: str, time: str) -> bytes:
     """Return the start of a line with this type and time."""
     return b'{"time":"%b","type":"%b",' % (time.encode(), kind.encode())
 
 
-AROUND_RESPONSE = b',"response":{"data":', b',"warnings":0}}'
-"""The bytes before and after the hashed data of a response without warnings, up to the end of the line."""
-
-
-_Text = str | msgspec.Raw
-
-
+@lru_cache(maxsize=1024)
 def encode_address(address: str) -> bytes:
     """Encode host:port as the JSON value of `remote_address`, followed by the field `remote_port`, as in Vault."""
     host, _, port = address.rpartition(":")
@@ -189,19 +183,19 @@ def encode_address(address: str) -> bytes:
     return b'%b,"remote_port":%d' % (_ENCODER.encode(host.strip("[]")), int(port))
 
 
-def _encode_request(entry: AuditEntry, request_id: _Text, path: _Text, remote_address: _Text) -> bytes:
+def _encode_request(entry: AuditEntry) -> bytes:
     """Encode the members `node_id`, `auth` and `request`."""
     certificate = {"client_certificate_serial_number": entry.certificate} if entry.certificate else {}
     fields: dict[str, Any] = {
         "node_id": entry.node_id,
         "auth": entry.caller.json,
         "request": {
-            "id": request_id,
+            "id": entry.request_id,
             "operation": entry.operation,
-            "path": path,
+            "path": entry.path,
             "namespace": {"id": entry.namespace_id, "path": entry.namespace_path},
             "data": entry.data,
-            "remote_address": remote_address,
+            "remote_address": msgspec.Raw(encode_address(entry.remote_address)),
             "forwarded_from": entry.forwarded_by,
             **certificate,
             **({"headers": entry.headers} if entry.headers else {}),

@@ -89,8 +89,14 @@ class Hasher:
     def _scrub(self, value: Any) -> Any:
         if isinstance(value, str):
             return self.hash(value)
-        if isinstance(value, dict):  # most values are strings
-            return {name: self.hash(item) if type(item) is str else self._scrub(item) for name, item in value.items()}
+        if isinstance(value, dict):
+            hashes = dict(value)
+            for name, item in value.items():
+                if type(item) is str:  # most values, so `hash` is inlined
+                    hashes[name] = item and "hmac-sha256:" + self._keyed.hex(item.encode("utf-8", "surrogatepass"))
+                elif item is not None and type(item) is not bool:
+                    hashes[name] = self._scrub(item)
+            return hashes
         if isinstance(value, list | tuple):
             return self._hashes(value) if _ONLY_STRINGS.issuperset(map(type, value)) else list(map(self._scrub, value))
         return value if value is None or isinstance(value, bool) else self.hash(str(value))

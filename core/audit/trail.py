@@ -294,11 +294,6 @@ class AuditTrail:
         """The audit broker, once `prepare` has run."""
         return self._broker
 
-    @property
-    def has_additions(self) -> bool:
-        """Whether the handler has added effects or subrequests to the request's entries."""
-        return bool(self.effects or self._subrequests)
-
     def lines_of(self, outcome: Response | HoldfastError) -> Sequence[bytes]:
         """Call `lines_of_outcome` for a response or an error."""
         if isinstance(outcome, Response):
@@ -511,7 +506,7 @@ async def prehash(hasher: Hasher | None, response: Response, clear: Sequence[str
     Return a response that produces the same audit entry.
     clear: the names of the fields that the audit log records in plaintext.
     """
-    if hasher is None or response.stored is not None or (response.derived and hasher in response.derived and not clear):
+    if hasher is None or (response.derived and hasher in response.derived and not clear):
         return response
     if not is_expensive_value(response.data):
         return response
@@ -559,7 +554,7 @@ def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str])
         return data
     if type(data) is _Prehashed:
         return data["hashed"]
-    if any(type(value) is StoredJson for value in data.values()):
+    if StoredJson in map(type, data.values()):
         data = {name: _load_stored(value) if type(value) is StoredJson else value for name, value in data.items()}
     scrubbed = hasher.scrub(data)
     if not clear or not isinstance(scrubbed, dict):

@@ -168,7 +168,9 @@ def reveal_numbers(hashed: Any, data: Any, names: Set[str]) -> Any:
     if names and isinstance(hashed, dict) and isinstance(data, dict):
         for target, source in ((hashed, data), (hashed.get("metadata"), data.get("metadata"))):
             if isinstance(target, dict) and isinstance(source, dict):
-                target.update((name, source[name]) for name in source.keys() & names if type(source[name]) is int)
+                for name in source.keys() & names:
+                    if type(source[name]) is int:
+                        target[name] = source[name]
     return hashed
 
 

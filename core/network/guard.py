@@ -109,6 +109,15 @@ class NetworkGuard:
             found |= rules is not None
         return found
 
+    async def has_rules_within(self, target: Target, mount_path: str) -> bool:
+        """Return whether a rule may distinguish between the paths of a mount in the request's namespace."""
+        own = target.namespace_path.scope
+        for scope in (await stored_namespaces(target.txn)).from_root(own):
+            rules = await target.txn.parsed(rules_path(scope), _compiled)
+            if rules is not None and rules.has_rules_below(own.path[len(scope.path) :] + mount_path):
+                return True
+        return False
+
     async def allows(
         self, target: Target, path: str | None, aliases: Sequence[str] = (), *, report: bool = False
     ) -> bool:

@@ -110,6 +110,11 @@ class Compiled:
         lowered = {name: msgspec.structs.replace(rule, path=rule.path.lower()) for name, rule in rules}
         return Compiled(NetworkRules(rules=lowered))
 
+    def has_rules_below(self, prefix: str) -> bool:
+        """Return whether a rule covers only a part of the paths that begin with a prefix, which ends in "/"."""
+        paths = (rule.path.removesuffix("*") for rule in self._stored.rules.values())
+        return any(path.startswith(prefix) and path != prefix for path in paths)
+
     def find_enforced_denial(
         self, path: str, address: Address | None, *, unless_covers: str | None = None
     ) -> str | None:

@@ -36,6 +36,7 @@ from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
 from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin.batch_reads import BatchHandler
 from holdfast.core.plugin.contract import Action
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
@@ -46,7 +47,7 @@ from holdfast.core.policy.guard import check_authorization, enforce_conditions, 
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.reads.decision_cache import DecisionCache, Session, find_decision
+from holdfast.core.reads.decision_cache import BatchRoute, DecisionCache, Session, find_decision
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import AuthenticatedToken, global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
@@ -305,8 +306,23 @@ class Admission:
         if not (route.path_spec.caseless or any(one.deciding is None or one.deciding.conditional for one in decisions)):
             is_plain = of_effects is None and operation is not Operation.LIST  # a list path is itself a folder
             same_for_siblings = is_plain and decision.same_for_siblings and self.router.same_for_siblings(route)
-            self.decision_cache.put(admitted, operation, same_for_siblings=same_for_siblings)
+            if route.spec.read_batch is not None:
+                await self._cache_for_batches(admitted, route.spec.read_batch, same_for_siblings=same_for_siblings)
+            else:
+                self.decision_cache.put(admitted, operation, same_for_siblings=same_for_siblings)
         return admitted
+
+    async def _cache_for_batches(self, admitted: Admitted, handler: BatchHandler, *, same_for_siblings: bool) -> None:
+        """Cache the decision of a read together with its network rules, and with whether rate limits apply."""
+        target = admitted.target
+        if target.is_guarded:
+            if target.call.network_rule_counted or self.network.open_until:
+                return  # each read that a rule would deny is reported
+            same_for_siblings &= not await self.network.has_rules_within(target, admitted.route.mount_path)
+        limiter = self.rate_limiter
+        has_rate_limits = limiter is not None and not await limiter.idle(target.txn, target.call.request)
+        batch = BatchRoute.of(admitted, handler, has_rate_limits=has_rate_limits)
+        self.decision_cache.put(admitted, Operation.READ, same_for_siblings=same_for_siblings, batch=batch)
 
     async def _resolve(self, target: Target, token: AuthenticatedToken) -> tuple[Admitted, Operation]:
         """Return a request as it is admitted if its policies allow it, and its effective operation."""

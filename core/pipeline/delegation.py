@@ -99,7 +99,7 @@ class CallerDelegate:
         same reason, the token that the delegating request took covers its first object.
         """
         call, limiter = self._call, self._limiter
-        if limiter is None or await limiter.idle(self._txn, (request,)):
+        if limiter is None or await limiter.idle(self._txn, request):
             return
         if call.counted_steps is None:
             call.counted_steps = {0: {quota.bucket for quota in await limiter.quotas_of(call.request, self._txn)}}

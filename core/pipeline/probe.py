@@ -37,7 +37,7 @@ class Probe:
 
     async def _admit(self, call: Call, txn: Transaction) -> None:
         limiter = self.intake.rate_limiter
-        if limiter is not None and not await limiter.idle(txn, (call.request,)):
+        if limiter is not None and not await limiter.idle(txn, call.request):
             await limiter.quotas_of(call.request, txn)
         # The probe has no address, so the network rules are loaded but not applied.
         await self.admission.network.has_rules(txn, await stored_namespaces(txn), ROOT)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol
 
 from holdfast.core.plugin.aliases import field_aliases
+from holdfast.core.plugin.batch_reads import BatchHandler
 from holdfast.core.plugin.context import (
     Caller,
     Compute,
@@ -90,8 +91,7 @@ class OperationSpec:
     action: runs instead of the handler (`node_actions.py`). For the core's own engines only.
     effects: what the operation does to its objects; set by `effects.with_effects`. An operation without effects is
         authorized by its own path alone.
-    coalesces: this READ normally needs only a few storage lookups, so the reads of several clients may run as one
-        batch. A handler that waits for anything is abandoned and runs again for its request alone.
+    coalesces: has no effect.
     imports: the operation stores data from a Vault snapshot that the public API cannot set, such as IDs or password
         hashes. It requires a root token, works only between `sys/import/begin` and `sys/import/activate`, and is left
         out of help and OpenAPI. It must be idempotent, because an interrupted import is run again.
@@ -120,6 +120,8 @@ class OperationSpec:
     vault_fields: Mapping[str, Field] | None = None
     """Replaces `fields` on Vault's API in Vault mode, where Vault validates the same parameters differently."""
     presentation: Presentation = field(default_factory=Presentation)
+    read_batch: BatchHandler | None = None
+    """Serves the usual cases of this READ for many clients at once (`batch_reads.py`). For built-in engines only."""
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ from __future__ import annotations
 import ipaddress
 import math
 from collections.abc import Callable, Hashable, Mapping, Sequence
+from functools import lru_cache
 from typing import NamedTuple
 
 from holdfast.cluster.runtime import Runtime
@@ -91,22 +92,26 @@ class RateLimiter:
         """The number of token buckets in memory."""
         return len(self._buckets)
 
-    async def idle(self, txn: Transaction, requests: Sequence[Request]) -> bool:
-        """Return True if no rate limit can apply to these requests: their namespaces and all ancestors have none."""
+    async def idle(self, txn: Transaction, request: Request) -> bool:
+        """Return True if no rate limit can apply to a request: its namespace and all ancestors have none."""
         if (await txn.parsed(_ROOT_RULES, _compiled)).limits:
             return False
         namespaces = await stored_namespaces(txn)
         if not namespaces.by_path:
             return True
         try:
-            scopes = {(scope := namespaces.locate_request(each).scope).id: scope for each in requests}
+            scope = namespaces.locate_request(request).scope
         except InvalidArgument:
             return False
-        for scope in scopes.values():
-            for ancestor in namespaces.from_root(scope)[1:]:
-                if (await txn.parsed(rules_path(ancestor), _compiled)).limits:
-                    return False
+        for ancestor in namespaces.from_root(scope)[1:]:
+            if (await txn.parsed(rules_path(ancestor), _compiled)).limits:
+                return False
         return True
+
+    async def admit_all(self, reads: Sequence[Request], txn: Transaction) -> list[bool]:
+        """Count each read that its rate limits allow, and return which those are. `admit` reports a rejection."""
+        buckets = [[(quota.bucket, quota.capacity) for quota in await self.quotas_of(read, txn)] for read in reads]
+        return [exhausted is None for exhausted in await self.take_all(buckets)]
 
     async def admit(
         self,
@@ -121,7 +126,7 @@ class RateLimiter:
         counted: for a step of another request, the buckets that have counted it already. Its own are added.
         methods: the auth methods' hooks by type, if the request can be a login.
         """
-        if await self.idle(txn, (request,)):
+        if await self.idle(txn, request):
             return None
         quotas = [quota for quota in await self.quotas_of(request, txn, methods) if quota.bucket not in (counted or ())]
         buckets = [(quota.bucket, quota.capacity) for quota in quotas]
@@ -166,6 +171,10 @@ class RateLimiter:
         """Take a token from all of these buckets or from none. A worker process uses those of the main process."""
         return self._buckets.take(buckets, self._runtime.monotonic())
 
+    async def take_all(self, requests: Sequence[Sequence[tuple[Hashable, Limit]]]) -> list[Exhausted | None]:
+        """Call `take` with the buckets of each request."""
+        return [await self.take(buckets) for buckets in requests]
+
 
 def _rejection(limit: RateLimit, config: Config, wait_s: float) -> Rejection:
     wait_ms = math.ceil(wait_s * 1000)
@@ -196,6 +205,7 @@ def rules_path(scope: Scope) -> str:
 _ROOT_RULES = rules_path(ROOT)
 
 
+@lru_cache(maxsize=1024)
 def client_of(remote_address: str) -> str:
     """Return the key that identifies a client: its IPv4 address or its IPv6 network."""
     host = remote_address.rpartition(":")[0] or remote_address

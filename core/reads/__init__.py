@@ -1,1 +1,1 @@
-"""Serves reads by the cheapest means: a cached response, a cached authorization decision, or full evaluation."""
+"""Serves reads: ordinary ones in batches, by cached decisions, and all others by full evaluation."""

@@ -1,26 +1,20 @@
-"""The read path: the read barrier, then the response cache, cached decisions and full evaluation, in that order.
-
-On a busy node, reads of different clients arrive in every event loop iteration. Those that a cache is likely to serve
-are coalesced into one batch in the next iteration.
-"""
+"""The read path: the read barrier, the batch (`batch.py`), full evaluation of what remains, and the audit devices."""
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
-from itertools import zip_longest
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
 
-from holdfast.common.tasks import BackgroundTasks
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.audit.reads import BatchAudit
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Target
+from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import add_lenient_fields
-from holdfast.core.reads.batch import MustWrite, Outcome, ReadBatch, run_read
-from holdfast.core.reads.decision_cache import Tier
+from holdfast.core.reads.batch import BatchReader
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.proto.errors import (
     AuditFailed,
@@ -33,8 +27,21 @@ from holdfast.proto.errors import (
 )
 from holdfast.storage.transaction import Transaction
 
-READS_PER_ITERATION_MAX = 32
-"""The number of reads served before yielding to other tasks: a few milliseconds of work."""
+Outcome = Response | HoldfastError
+
+EVALUATIONS_MAX = 32
+"""The number of reads of one message that are served before yielding to other tasks."""
+
+SHARED_BARRIER_S = 1.0
+"""How long the reads of several clients wait for a read barrier together. Then each waits until its own deadline."""
+
+
+class MustWrite(Exception):
+    """The request must take the write path on the leader.
+
+    Raised for a read whose token has a use limit, whose response is to be wrapped, or whose handler writes, and for an
+    UPDATE that turns out not to be read-only.
+    """
 
 
 @dataclass(eq=False, repr=False)
@@ -43,79 +50,75 @@ class ReadPath:
 
     intake: Intake
     admission: Admission
+    batch: BatchReader
     write: Callable[[Call], Awaitable[Response]]
     hand_over: Callable[[Call], Awaitable[Response]]
-    _waiting: list[tuple[Request, Tier, asyncio.Future[Outcome | None]]] = field(default_factory=list)
-    _tasks: BackgroundTasks = field(default_factory=BackgroundTasks)
+
+    async def serve_batch(self, requests: Sequence[Request]) -> dict[int, Outcome]:
+        """Serve the ordinary reads of several clients. See `Core.read_batch`."""
+        try:
+            if self._needs_barrier(requests):
+                await self.intake.until_current(Deadline(SHARED_BARRIER_S))
+        except HoldfastError:
+            return {}
+        while self.intake.consensus.overdue():  # noqa: ASYNC110 - yields to a heartbeat
+            await asyncio.sleep(0)
+        audit = BatchAudit()
+        responses = await self.batch.read(dict(enumerate(requests)), audit)
+        audit.begin()
+        try:
+            return await self._release(responses, audit)
+        except HoldfastError as error:
+            drop_traceback(error)
+            return dict.fromkeys(responses, error)
 
     async def serve(self, requests: Sequence[Request], kind: CallKind) -> list[Outcome]:
-        """Return the response or the error of each read. See `Core.read_all`."""
-        intake, timeout_s, deadline, is_batch = self.intake, requests[0].timeout_s, None, len(requests) > 1
-        if not intake.consensus.current() and any(request.consistency is not Consistency.STALE for request in requests):
-            deadline = Deadline(timeout_s)
-            await intake.until_current(deadline)
-        if not is_batch and timeout_s > 0 and (outcome := await self._coalesce(requests[0])) is not None:
-            return [outcome]
-        batch, deadline = ReadBatch(intake, self.admission, requests), deadline or Deadline(timeout_s)
+        """Return the response or the error of each read of one client. See `Core.read_all`."""
+        deadline = Deadline(requests[0].timeout_s)
+        if self._needs_barrier(requests):
+            await self.intake.until_current(deadline)
+        audit = BatchAudit()
+        outcomes: dict[int, Outcome] = {}
         try:
-            pending: Sequence[int] = range(len(requests))
-            if is_batch and await batch.begin_iteration():
-                with contextlib.suppress(TimeoutError):
-                    overdue = intake.consensus.overdue
-                    await deadline.within(batch.serve_cached_responses(pending), overdue, intake.alarms)
-                pending = [index for index in pending if batch.responses[index] is None]
-            for first in range(0, len(pending), READS_PER_ITERATION_MAX):
+            for first in range(0, len(requests), EVALUATIONS_MAX):
                 if first:
                     await asyncio.sleep(0)  # yield to other tasks
-                indexes = pending[first : first + READS_PER_ITERATION_MAX]
-                if is_batch and await batch.begin_iteration():
-                    await batch.serve_cached_decisions(indexes, deadline)
-                for index in indexes:
-                    if batch.responses[index] is None:
-                        batch.responses[index] = await self._read_alone(index, deadline, batch, kind)
+                part = dict(enumerate(requests[first : first + EVALUATIONS_MAX], first))
+                if kind is CallKind.CLIENT:  # the others have been counted against the rate limits
+                    outcomes |= await self._read_together(part, deadline, audit)
+                for index, request in part.items():
+                    if index not in outcomes:
+                        outcomes[index] = await self._read_alone(index, request, deadline, audit, kind)
         finally:
-            batch.begin_recording()
-        await batch.recorded()
-        return [outcome for outcome in batch.responses if outcome is not None]
+            audit.begin()
+        outcomes = await self._release(outcomes, audit)
+        return [outcomes[index] for index in range(len(requests))]
 
-    async def _coalesce(self, request: Request) -> Outcome | None:
-        """Return the audited outcome of a single read, or None if it must be evaluated alone."""
-        if (tier := self.admission.decision_cache.find_tier(request, self.intake.committer.cache.value)) is None:
-            return None
-        future: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((request, tier, future))
-        if len(self._waiting) == 1:
-            self._tasks.spawn(self._serve_waiting())
-        return await future
+    def _needs_barrier(self, requests: Sequence[Request]) -> bool:
+        if self.intake.consensus.current():
+            return False
+        return any(request.consistency is not Consistency.STALE for request in requests)
 
-    async def _serve_waiting(self) -> None:
-        for _ in iter(self.intake.consensus.overdue, False):
-            await asyncio.sleep(0)
-        requests, tiers, futures = zip(*self._waiting[:READS_PER_ITERATION_MAX], strict=True)
-        del self._waiting[:READS_PER_ITERATION_MAX]
-        if self._waiting:
-            self._tasks.spawn(self._serve_waiting())  # in the next iteration
-        batch, outcomes = ReadBatch(self.intake, self.admission, requests), list[Outcome | None]()
+    async def _release(self, outcomes: Mapping[int, Outcome], audit: BatchAudit) -> dict[int, Outcome]:
+        """Return the outcomes once they are audited. A read that was not recorded gets AuditFailed. Raises Sealed."""
+        failures = await audit.wait()
+        self.intake.gate()  # withhold the responses if the node was sealed during the audit write
+        return {**outcomes, **failures}
+
+    async def _read_together(
+        self, requests: Mapping[int, Request], deadline: Deadline, audit: BatchAudit
+    ) -> dict[int, Response]:
+        intake = self.intake
         try:
-            try:
-                if await batch.begin_iteration():
-                    await batch.serve_cached_responses([n for n, tier in enumerate(tiers) if tier is Tier.RESPONSE])
-                    if indexes := [n for n, tier in enumerate(tiers) if tier is Tier.DECISION]:
-                        await batch.serve_cached_decisions(indexes, Deadline(requests[0].timeout_s))
-            finally:
-                batch.begin_recording()
-            await batch.recorded()
-            outcomes = batch.responses
-        except HoldfastError as error:
-            outcomes = [error] * len(futures) if isinstance(error, Fatal) else []
-        finally:
-            for future, outcome in zip_longest(futures, outcomes):
-                if not future.done():
-                    future.set_result(outcome)
+            return await deadline.within(self.batch.read(requests, audit), intake.consensus.overdue, intake.alarms)
+        except TimeoutError:
+            return {}  # each read reports it
 
-    async def _read_alone(self, index: int, deadline: Deadline, batch: ReadBatch, kind: CallKind) -> Outcome:
+    async def _read_alone(
+        self, index: int, request: Request, deadline: Deadline, audit: BatchAudit, kind: CallKind
+    ) -> Outcome:
         """Evaluate one read and return its response or error. Its audit entries are written with those of the batch."""
-        intake, request = self.intake, batch.requests[index]
+        intake = self.intake
         try:
             # A read with a request id may become a write, which must not be proposed after the id expires.
             call = intake.accept(request, deadline if request.request_id is None else None, kind)
@@ -132,9 +135,9 @@ class ReadPath:
             except (AuditFailed, NotLeader):
                 raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:
-                batch.record(index, call.trail, error)
+                audit.add(index, call.trail.broker, call.trail.lines_of(error))
                 raise
-            batch.record(index, call.trail, await call.trail.prehash(response))
+            audit.add(index, call.trail.broker, call.trail.lines_of(await call.trail.prehash(response)))
             return add_lenient_fields(call, response)
         except Fatal:
             raise
@@ -148,7 +151,7 @@ class ReadPath:
         if admitted.route.spec.writes or (call.request.operation.writes and not admitted.route.spec.reads):
             raise MustWrite
         call.trail.decided(at=admitted.context.now)
-        return await run_read(admitted)
+        return await _run_read(admitted)
 
     async def _admit(self, target: Target) -> Admitted:
         request, match = target.call.request, target.match
@@ -165,3 +168,15 @@ class ReadPath:
         if isinstance(target.match, NotFound) and request.operation.writes and self.intake.role().primary is not None:
             raise MustWrite  # the mount may not have arrived from the primary yet
         return await self.admission.route(target, token)
+
+
+async def _run_read(admitted: Admitted) -> Response:
+    """Run the handler of an authorized read. Raises MustWrite."""
+    txn = admitted.target.txn
+    response = await run_handler(admitted)
+    if txn.writes and admitted.route.spec.reads:
+        raise MustWrite
+    assert not txn.writes, "a read handler wrote to storage"
+    needs_write = response.lease is not None or response.act is not None
+    assert not needs_write, "a read handler returned a lease or a side effect: its operation must declare `writes`"
+    return response

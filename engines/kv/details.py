@@ -127,7 +127,7 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
 
     Raise NotFound if the version is deleted or destroyed.
     """
-    cached = await view.parsed(metadata_key(ctx), _CachedDetails)
+    cached = await view.parsed(metadata_key(ctx), CachedDetails)
     secret = cached.secret
     if secret is None or secret.gone(ctx.now):
         raise not_found()
@@ -141,15 +141,10 @@ async def read_with_details(ctx: HandlerContext, view: StorageView) -> Response:
         await accesses.record_access(view, secret, ctx.now)
     content = await read_content(ctx, view, secret, number)
     value = await json_worker.parse(content.stored, content.as_text)
-    data = {"text": value} if isinstance(value, str) else {"binary": base64.b64encode(value).decode()}
-    settings = await read_settings(view)  # `with_recovery_info` adds them to the response
-    if cached.describes != (number, settings):
-        cached.describes, cached.derived = (number, settings), {}
-        cached.details = {"metadata": version_details(secret, number), "secret": secret_details(secret)}
-    return Response(data={**data, **cached.details}, derived=cached.derived)
+    return cached.respond(number, value, await read_settings(view))
 
 
-class _CachedDetails:
+class CachedDetails:
     """A cache entry: a secret's parsed metadata, and the details and derived values of its latest response.
 
     describes: the version number and the mount settings of that response.
@@ -164,6 +159,16 @@ class _CachedDetails:
         self.describes: tuple[int, MountSettings] | None = None
         self.details: dict[str, Any] = {}
         self.derived: dict[Any, Any] = {}
+
+    def respond(self, number: int, value: str | bytes, settings: MountSettings) -> Response:
+        """Return the response to a read of a version. settings: the caller adds their `recovery_info` to it."""
+        assert self.secret is not None, "it has a version"
+        if self.describes != (number, settings):
+            self.describes = number, settings
+            self.derived = {}
+            self.details = {"metadata": version_details(self.secret, number), "secret": secret_details(self.secret)}
+        data = {"text": value} if isinstance(value, str) else {"binary": base64.b64encode(value).decode()}
+        return Response(data={**data, **self.details}, derived=self.derived)
 
 
 def _time(moment: datetime | None) -> str:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Any
 
 from holdfast.common import json_worker
 from holdfast.common.json_codec import is_expensive_value
@@ -30,6 +29,7 @@ from holdfast.engines.kv import effects
 from holdfast.engines.kv.attention import has_expiry, inspect_rotation, inspect_secret
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
+from holdfast.engines.kv.batch_reads import read_batch
 from holdfast.engines.kv.data_writes import patch_data, write_attributes, write_data, write_stages
 from holdfast.engines.kv.details import read_with_details, select_version_to_read
 from holdfast.engines.kv.fields import (
@@ -63,6 +63,7 @@ from holdfast.engines.kv.metadata import (
 )
 from holdfast.engines.kv.records import (
     PURGE,
+    CachedSecret,
     decode_secret,
     drop,
     load,
@@ -186,36 +187,16 @@ async def read_data(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a version's data and metadata. The data is None if the version is deleted or destroyed."""
     if ctx.data["details"]:
         return await _READ_WITH_DETAILS(ctx, view)
-    cached = await view.parsed(metadata_key(ctx), _CachedSecret)
+    cached = await view.parsed(metadata_key(ctx), CachedSecret)
     secret, number = _version_of_secret(cached.secret, ctx)
     if secret.guarded:
         await check_policy(ctx, view, secret)
     if ctx.data["version_id"] or ctx.data["stage"]:
         number = await select_version_to_read(ctx, secret)
-    readable = secret.readable(number, ctx.now)
-    data: object = None
-    stored = None
-    if readable and ctx.as_stored:
-        data, stored = await read_as_stored(ctx, view, secret, number)
-    elif readable:
-        data = await read_version(ctx, view, secret, number)
-    derived = cached.derived.setdefault((number, readable), {})
-    metadata = derived.get("metadata") or derived.setdefault("metadata", version_metadata(secret, number))
-    return Response(data={"data": data, "metadata": dict(metadata)}, derived=derived, stored=stored)
-
-
-class _CachedSecret:
-    """A cache entry for one secret.
-
-    secret: its parsed metadata.
-    derived: values computed from its read responses, keyed by version number and by whether the version is readable.
-    """
-
-    __slots__ = ("derived", "secret")
-
-    def __init__(self, record: bytes | None) -> None:
-        self.secret = decode_secret(record)
-        self.derived: dict[tuple[int, bool], dict[Any, Any]] = {}
+    if not secret.readable(number, ctx.now):
+        return cached.respond(number, None)
+    read = read_as_stored if ctx.as_stored else read_version
+    return cached.respond(number, await read(ctx, view, secret, number))
 
 
 async def delete_latest(ctx: HandlerContext, view: StorageView) -> Response:
@@ -327,7 +308,7 @@ _PATHS: tuple[PathSpec, ...] = (
                 "Read a version of a secret, by default the current version.",
                 READ,
                 reads=True,
-                coalesces=True,
+                read_batch=read_batch,
             ),
             Operation.CREATE: _PUT_DATA,
             Operation.UPDATE: _PUT_DATA,

@@ -7,9 +7,11 @@ Only the first read of each day writes the record.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import date, datetime
 
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.batch_reads import BulkView
 from holdfast.engines.kv.secret import Secret
 
 _FOLDER = "accessed"
@@ -17,9 +19,21 @@ _FOLDER = "accessed"
 
 async def record_access(view: StorageView, secret: Secret, now: datetime) -> None:
     """Record that the secret was read today."""
-    today, path = str(now.date().toordinal()).encode(), f"{_FOLDER}/{secret.id}"
+    today = _encode_date(now)
+    path = f"{_FOLDER}/{secret.id}"
     if secret.id and await view.parsed(path, _unparsed) != today:
         view.put(path, today)
+
+
+async def find_unrecorded(view: BulkView, secrets: Mapping[int, Secret], now: datetime) -> set[int]:
+    """Return the keys of the secrets for which `record_access` may have to write."""
+    today = _encode_date(now)
+    dates = await view.parsed([f"{_FOLDER}/{secret.id}" for secret in secrets.values()], _unparsed)
+    return {key for key, recorded in zip(secrets, dates, strict=True) if recorded != today}
+
+
+def _encode_date(now: datetime) -> bytes:
+    return b"%d" % now.toordinal()
 
 
 def _unparsed(record: bytes | None) -> bytes | None:

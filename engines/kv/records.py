@@ -22,11 +22,12 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.common.kv_paths import NO_SECRET
-from holdfast.core.plugin import MALFORMED, HandlerContext, StorageView, StoredField, StoredJson
+from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.resource_policy import check_policy
+from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret, VaultMountSettings
 from holdfast.engines.kv.transit_encryption import transit_decrypt
@@ -156,11 +157,12 @@ def _first_version(plain: UnversionedSecret, secret_id: str) -> Secret:
 
 async def read_settings(view: StorageView, *, vault_mode: bool = False) -> MountSettings:
     """Return the mount's configuration. Raise BadRecord if it is malformed. vault_mode: needed to add versions."""
-    settings = await view.parsed(CONFIG, _settings_of)
+    settings = await view.parsed(CONFIG, decode_settings)
     return _for_vault_mode(settings) if vault_mode else settings
 
 
-def _settings_of(record: bytes | None) -> MountSettings:
+def decode_settings(record: bytes | None) -> MountSettings:
+    """Parse the mount's configuration. Raise BadRecord if it is malformed."""
     if record is None:
         return MountSettings()
     try:
@@ -201,12 +203,12 @@ async def read_content(ctx: HandlerContext, view: StorageView, secret: Secret, n
     except ValueError:
         raise NewerRecord("a version's data has an unsupported format: upgrade this node", record) from None
     content = Content(form, await transit_decrypt(ctx.subrequest, version.key, record))
-    if form is Form.OBJECT and not _is_plain_json(content.stored):
+    if form is Form.OBJECT and not is_plain_json(content.stored):
         await _parse(content)
     return content
 
 
-def _is_plain_json(stored: bytes) -> bool:
+def is_plain_json(stored: bytes) -> bool:
     """Check JSON syntax without building values. If this fails, `_parse` decides, because it accepts more."""
     try:
         _SKIP_JSON(stored)
@@ -215,22 +217,30 @@ def _is_plain_json(stored: bytes) -> bool:
     return True
 
 
-async def read_as_stored(
-    ctx: HandlerContext, view: StorageView, secret: Secret, number: int
-) -> tuple[StoredJson | Any, StoredField | None]:
-    """Return a version's data for a caller that forwards stored JSON without parsing it.
-
-    Also return the data's storage location, unless reading it needs more than one lookup (such as conversion,
-    decryption or a resource policy check).
-    """
-    version = secret.versions[number]
-    if secret.id and not (version.form or version.key or version.attributes.disabled):
-        path = version_data_key(secret, number)
-        stored = await view.get(path)
-        if stored is not None and _is_plain_json(stored):
-            return StoredJson(stored), None if secret.guarded else StoredField("data", path, version.deletion)
+async def read_as_stored(ctx: HandlerContext, view: StorageView, secret: Secret, number: int) -> StoredJson | Any:
+    """Return a version's data for a caller that forwards stored JSON without parsing it."""
     content = await read_content(ctx, view, secret, number)
-    return StoredJson(content.stored) if content.form is Form.OBJECT else await _parse(content), None
+    return StoredJson(content.stored) if content.form is Form.OBJECT else await _parse(content)
+
+
+class CachedSecret:
+    """A cache entry: a secret's parsed metadata, and the values that are derived from its read responses."""
+
+    __slots__ = ("_derived", "secret")
+
+    cached_bytes = 1400
+
+    def __init__(self, record: bytes | None) -> None:
+        self.secret = decode_secret(record)
+        self._derived: dict[tuple[int, bool], dict[Any, Any]] = {}
+
+    def respond(self, number: int, data: object) -> Response:
+        """Return the response to a read of a version. data: None if it is deleted or destroyed."""
+        assert self.secret is not None, "it has a version"
+        key = number, data is None
+        if (derived := self._derived.get(key)) is None:
+            derived = self._derived[key] = {"metadata": version_metadata(self.secret, number)}
+        return Response(data={"data": data, "metadata": derived["metadata"].copy()}, derived=derived)
 
 
 def new_secret(ctx: HandlerContext, created: datetime | None = None) -> Secret:

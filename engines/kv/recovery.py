@@ -27,6 +27,7 @@ from holdfast.engines.kv.records import (
     remove,
     store,
 )
+from holdfast.engines.kv.secret import MountSettings
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
 PERIOD_S = 10.0
@@ -47,12 +48,16 @@ def with_recovery_info(handler: Handler) -> Handler:
         response = await handler(ctx, view)
         if not response.data or not ctx.data.get("details", True):
             return response
-        mount = await read_settings(view)
-        days = (mount.recovery_window_s or RECOVERABLE_S) // 86_400
-        told = {"recovery_days": days, "purge_protection": mount.purge_protection}
-        return msgspec.structs.replace(response, data={**response.data, "recovery": told})
+        recovery = recovery_info(await read_settings(view))
+        return msgspec.structs.replace(response, data={**response.data, "recovery": recovery})
 
     return answered
+
+
+def recovery_info(settings: MountSettings) -> dict[str, object]:
+    """Return the field `recovery` of a detailed response."""
+    days = (settings.recovery_window_s or RECOVERABLE_S) // 86_400
+    return {"recovery_days": days, "purge_protection": settings.purge_protection}
 
 
 async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:

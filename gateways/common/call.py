@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Iterable, Mapping
 from contextvars import ContextVar
 from typing import Any
 
@@ -95,6 +96,17 @@ def request_of(
         lenient=lenient,
         as_stored=as_stored,
         certificates=call.certificates if "auth/" in path else (),  # several kilobytes, which only logins need
+    )
+
+
+def select_audited_headers(
+    headers: Iterable[tuple[bytes, bytes]], audited: Mapping[str, bool]
+) -> tuple[AuditedHeader, ...]:
+    """Return the headers that the audit log records. audited: whether each is hashed, by name."""
+    return tuple(
+        (name, value.decode("latin-1"), audited[name])
+        for raw_name, value in headers
+        if (name := raw_name.decode("latin-1")) in audited
     )
 
 

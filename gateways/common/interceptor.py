@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Any, Protocol, TypeVar
 
@@ -20,6 +20,7 @@ import structlog
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import Limit
 from holdfast.gateways.asgi import Event, Receive, Send
 from holdfast.gateways.common.call import LISTENER_TIMEOUT_S, Call
@@ -170,7 +171,7 @@ class Interceptor:
         usage = usage or Usage.private()
         self._meter = meter
         self._runtime = runtime
-        self._id_bytes = in_bulk(runtime.random_bytes)
+        self.id_bytes = in_bulk(runtime.random_bytes)
         self.intake = Intake(held=usage.incoming_bytes)
         self.outflow = Outflow(held=usage.outgoing_bytes)
         self._in_flight_max = in_flight_max
@@ -181,8 +182,8 @@ class Interceptor:
         self._stream_limit = _limit_of("streams", streams_max, usage.streams)
         self.limits = self._request_limit, self._stream_limit, self.intake.limit, self.outflow.limit
         self._loop = asyncio.get_running_loop()
-        self._running: dict[asyncio.Task[Any], tuple[float, float, Entry, Call]] = {}
-        """The deadline, start time, entry and metadata of each running call."""
+        self._running: dict[asyncio.Task[Any], tuple[float, float, Sequence[tuple[Entry, Call | Request]]]] = {}
+        """The deadline and start time of each task, and the entry and metadata of its call or its batch of calls."""
         self._ended: dict[asyncio.Task[Any], HoldfastError] = {}
         self._sweeping = False
 
@@ -200,7 +201,8 @@ class Interceptor:
         now = self._runtime.monotonic()
         return [
             (call.id, entry.name, call.remote_address, now - started)
-            for _, started, entry, call in self._running.values()
+            for _, started, calls in self._running.values()
+            for entry, call in calls
         ]
 
     async def serve(
@@ -218,7 +220,7 @@ class Interceptor:
         Raises only HoldfastError and CancelledError.
         """
         started = self._runtime.monotonic()
-        call_id = self._id_bytes(16).hex()
+        call_id = self.id_bytes(16).hex()
         outcome = "OK"
         single = entry.stream_s is None
         if single:
@@ -236,7 +238,7 @@ class Interceptor:
             if call.timeout_s > LISTENER_TIMEOUT_S.get():
                 call = msgspec.structs.replace(call, timeout_s=LISTENER_TIMEOUT_S.get())
             expires_at = started + (call.timeout_s if entry.stream_s is None else entry.stream_s)
-            self._running[task] = expires_at, started, entry, call
+            self._running[task] = expires_at, started, ((entry, call),)
             if not self._sweeping:
                 self._sweep()
             return await handle(message, call)
@@ -272,6 +274,45 @@ class Interceptor:
             self._meter.call_done(entry.name, outcome, self._runtime.monotonic() - started)
             if _verbose(logging.DEBUG):
                 log.debug("call", method=entry.name, outcome=outcome, request_id=call_id)
+
+    async def serve_batch(
+        self,
+        calls: Sequence[tuple[Entry, Request]],
+        read_batch: Callable[[Sequence[Request]], Awaitable[Mapping[int, Response | HoldfastError]]],
+    ) -> Mapping[int, Response | HoldfastError]:
+        """Run reads together, as `serve` runs one call. Those without an outcome are left to `serve`, uncounted."""
+        if self._in_flight.total + len(calls) > self._in_flight_max:
+            return {}
+        requests = [request for _, request in calls]
+        started = self._runtime.monotonic()
+        task = asyncio.current_task(self._loop)
+        assert task is not None
+        self._in_flight.add(len(calls))
+        self._running[task] = started + max([request.timeout_s for request in requests]), started, calls
+        if not self._sweeping:
+            self._sweep()
+        try:
+            outcomes = await read_batch(requests)
+        except asyncio.CancelledError:
+            ended = self._ended.pop(task, None)
+            if ended is None or task.uncancel():
+                raise
+            outcomes = dict.fromkeys(range(len(calls)), ended)
+        except Exception:
+            log.exception("unexpected exception in a batch of reads")
+            return {}
+        finally:
+            self._in_flight.add(-len(calls))
+            del self._running[task]
+        seconds = self._runtime.monotonic() - started
+        is_verbose = _verbose(logging.DEBUG)
+        for index, result in outcomes.items():
+            entry, request = calls[index]
+            outcome = "OK" if isinstance(result, Response) else result.reason
+            self._meter.call_done(entry.name, outcome, seconds)
+            if is_verbose:
+                log.debug("call", method=entry.name, outcome=outcome, request_id=request.id)
+        return outcomes
 
     async def drain(self, timeout_s: float) -> None:
         """Wait up to `timeout_s` for calls in progress, then cancel them. Endless streams are cancelled immediately."""

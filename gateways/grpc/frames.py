@@ -79,6 +79,11 @@ class Frames:
         return len(self._held) >= size
 
 
+def is_one_plain_message(body: bytes) -> bool:
+    """Return whether a body is exactly one uncompressed message."""
+    return len(body) >= PREFIX_BYTES and body[0] == 0 and len(body) == PREFIX_BYTES + int.from_bytes(body[1:5], "big")
+
+
 def frame(*parts: bytes) -> bytes:
     """Frame a message, which is given as encoded parts."""
     return b"".join((b"\0", sum(map(len, parts)).to_bytes(4, "big"), *parts))

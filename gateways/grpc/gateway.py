@@ -17,7 +17,7 @@ from google.rpc import code_pb2, error_details_pb2, status_pb2  # type: ignore[i
 from holdfast.gateways.asgi import Event, Receive, Scope, Send
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor, with_stall_timeout
-from holdfast.gateways.grpc.frames import PREFIX_BYTES, Encoded, Frames, check_size, frame
+from holdfast.gateways.grpc.frames import PREFIX_BYTES, Encoded, Frames, check_size, frame, is_one_plain_message
 from holdfast.gateways.grpc.metadata import call_of
 from holdfast.gateways.grpc.rpc import Rpc
 from holdfast.gateways.http.exchange import send_error
@@ -66,9 +66,10 @@ def _packed(detail: Message) -> any_pb2.Any:
     return packed
 
 
-_TYPE = (b"content-type", b"application/grpc")
-_OK: Event = {"type": "http.response.trailers", "headers": [(b"grpc-status", b"0")]}
-_START: Event = {"type": "http.response.start", "status": 200, "headers": [_TYPE], "trailers": True}
+CONTENT_TYPE = (b"content-type", b"application/grpc")
+STATUS_OK = (b"grpc-status", b"0")
+_OK: Event = {"type": "http.response.trailers", "headers": [STATUS_OK]}
+_START: Event = {"type": "http.response.start", "status": 200, "headers": [CONTENT_TYPE], "trailers": True}
 _START_AND_DISCARD: Event = {**_START, "discard_body": True}  # nothing reads what a client sends during a watch
 
 
@@ -98,7 +99,9 @@ class GrpcGateway:
             del reply  # free its memory while the client reads the body
             self._interceptor.outflow.check(len(body))
         except HoldfastError as error:
-            await send({"type": "http.response.start", "status": 200, "headers": [_TYPE, *status_headers(error)]})
+            await send(
+                {"type": "http.response.start", "status": 200, "headers": [CONTENT_TYPE, *status_headers(error)]}
+            )
             await send({"type": "http.response.body", "body": b""})
             return
         await self._interceptor.outflow.send(send, len(body), _START, {"type": "http.response.body", "body": body}, _OK)
@@ -147,7 +150,7 @@ class GrpcGateway:
         """Receive and parse the single message of a call. It nearly always arrives in one event."""
         event = await receive()
         body: bytes = event.get("body", b"")
-        if len(body) >= PREFIX_BYTES and body[0] == 0 and len(body) == PREFIX_BYTES + int.from_bytes(body[1:5], "big"):
+        if is_one_plain_message(body):
             return _parse(rpc, body[PREFIX_BYTES:])
         held: Event | None = event
 

@@ -92,7 +92,7 @@ class KvService:
     async def Get(self, message: pb.GetRequest, call: Call) -> pb.GetResponse:
         template = request_of(call, Operation.READ, "", needs=VERSIONED_SECRETS, as_stored=True)
         try:
-            response = await self._handle(_read_of(message, template))
+            response = await self._handle(read_of(message, template))
         except NotFound as error:
             raise _with_mount(error, message.mount) from None
         if is_expensive(response):
@@ -209,7 +209,8 @@ def _require_data(response: Response) -> dict[str, Any]:
     return response.data
 
 
-def _read_of(message: pb.GetRequest, template: Request) -> Request:
+def read_of(message: pb.GetRequest, template: Request) -> Request:
+    """Return the template with the path and the version of a message. Raises InvalidArgument."""
     path = _path(message.mount, "data", message.path)
     if not message.version:
         return msgspec.structs.replace(template, path=path)
@@ -218,7 +219,7 @@ def _read_of(message: pb.GetRequest, template: Request) -> Request:
 
 def _read_or_error(message: pb.GetRequest, template: Request) -> Request | HoldfastError:
     try:
-        return _read_of(message, template)
+        return read_of(message, template)
     except InvalidArgument as error:
         return error
 

@@ -11,7 +11,7 @@ from urllib.parse import unquote
 import structlog
 
 if TYPE_CHECKING:
-    from holdfast.gateways.asgi import App, Event, Scope, Send
+    from holdfast.gateways.asgi import App, Event, Reply, Scope, Send
     from holdfast.gateways.http.connection import Connection
 
 Headers = list[tuple[bytes, bytes]]
@@ -70,7 +70,7 @@ class Exchange(ABC):
     """
 
     # The initial state is in class attributes, which cost nothing per request.
-    request_complete = response_started = response_complete = aborted = False
+    request_complete = response_started = response_complete = aborted = has_reply = False
     _end_delivered = _running = False
     _body: bytes | bytearray = b""
     _waiters: tuple[asyncio.Future[None], ...] = ()
@@ -79,11 +79,26 @@ class Exchange(ABC):
         self._connection = connection
         self.scope = scope
 
-    def start(self, app: App) -> None:
-        """Run the application in a new task."""
+    def dispatch(self) -> None:
+        """Offer a complete request to the server's batches, and run the application unless they take it."""
+        offer = self._connection.server.offer
+        if offer is None or not self.request_complete or self.aborted or not offer(self, bytes(self._body)):
+            self.start()
+
+    def start(self, app: App | None = None) -> None:
+        """Run an application, by default the server's, in a new task."""
         server = self._connection.server
-        self._task = server.loop.create_task(self._run(app), context=server.context.copy())
+        self._task = server.loop.create_task(self._run(app or server.app), context=server.context.copy())
         server.tasks.add(self._task)
+
+    def respond(self, reply: Reply) -> None:
+        """End a request that a batch has taken. A task is needed only if the response must wait for the client."""
+        self.has_reply = True
+        if not self.aborted and self._send_now(reply):
+            self.response_started = self.response_complete = True
+            self._finish()
+        else:
+            self.start(reply)
 
     def add_body(self, data: bytes) -> None:
         """Buffer a part of the request body for the application."""
@@ -184,6 +199,10 @@ class Exchange(ABC):
     @abstractmethod
     async def send(self, event: Event) -> None:
         """Send a part of the response. Raises ClientDisconnected."""
+
+    @abstractmethod
+    def _send_now(self, reply: Reply) -> bool:
+        """Send a complete response with a body. Return False, and send nothing, if that would have to wait."""
 
     @abstractmethod
     def _send_error(self, status: int, message: str) -> None:

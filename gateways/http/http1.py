@@ -21,7 +21,7 @@ from holdfast.gateways.http.exchange import (
 )
 
 if TYPE_CHECKING:
-    from holdfast.gateways.asgi import Event
+    from holdfast.gateways.asgi import Event, Reply
     from holdfast.gateways.http.connection import Connection
 
 BUFFER_BYTES_MAX = 256 * 1024
@@ -212,7 +212,7 @@ class Http1:
         else:
             self._expecting, exchange.request_complete = _RESPONSE, True
         connection.mark_busy()
-        exchange.start(connection.server.app)
+        exchange.dispatch()
 
     def _await_head(self, buffer: bytes) -> None:
         if len(buffer) >= HEAD_BYTES_MAX:
@@ -290,6 +290,13 @@ class _Http1Exchange(Exchange):
                 connection.write(b"0\r\n\r\n")
             connection.flush()
         self.response_complete = is_last
+
+    def _send_now(self, reply: Reply) -> bool:
+        if len(reply.body) > WRITE_BYTES or self._connection.write_blocked:
+            return False
+        self._send_head(reply.status, reply.headers)
+        self._connection.write_soon(reply.body)
+        return True
 
     async def _write_in_parts(self, body: bytes) -> None:
         connection = self._connection

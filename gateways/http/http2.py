@@ -27,7 +27,7 @@ from holdfast.gateways.http.exchange import (
 )
 
 if TYPE_CHECKING:
-    from holdfast.gateways.asgi import Event, Receive, Scope, Send
+    from holdfast.gateways.asgi import Event, Receive, Reply, Scope, Send
     from holdfast.gateways.http.connection import Connection
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
@@ -103,6 +103,8 @@ class Http2:
         self._decoder = header_compression.Decoder()
         self._streams: dict[int, _Stream] = {}
         """A stream stays here until its task ends, so resetting streams does not evade the limit on streams."""
+        self._opened: list[_Stream] = []
+        """The streams that the current input has opened. They start after it, when most have their whole request."""
         self._requests: dict[bytes, _Request] = {}
         """Parsed requests by header block. A block means the same until the decoder's table changes."""
         self._reset_ids: deque[int] = deque(maxlen=REMEMBERED_RESETS_MAX)
@@ -143,8 +145,11 @@ class Http2:
         except _ConnectionError as error:
             self._write_goaway(min(self._last_stream_id, self._accepted_id_max), error.code)
             self._connection.close()
-            return
-        self._buffer = buffer[position:]
+        else:
+            self._buffer = buffer[position:]
+        opened, self._opened = self._opened, []
+        for stream in opened:
+            stream.dispatch()
 
     def survives_eof(self) -> bool:
         """Return False: a client that sends nothing more cannot take part in flow control."""
@@ -303,7 +308,7 @@ class Http2:
             return
         if (
             len(self._streams) >= STREAMS_PER_CONNECTION_MAX
-            or len(connection.server.tasks) >= OPEN_MAX
+            or len(connection.server.tasks) + len(self._opened) >= OPEN_MAX
             or stream_id > self._accepted_id_max
         ):
             self.reset_stream(stream_id, _Code.REFUSED_STREAM)
@@ -313,7 +318,10 @@ class Http2:
         stream.protocol, stream.id, stream.declared_bytes = self, stream_id, declared_bytes
         self._streams[stream_id] = stream
         connection.mark_busy()
-        stream.start(_reject_large_headers if request is _TOO_LARGE else connection.server.app)
+        if request is _TOO_LARGE:
+            stream.start(_reject_large_headers)
+        else:
+            self._opened.append(stream)
         if flags & _END_STREAM:
             self._end_request(stream)
 
@@ -508,6 +516,17 @@ class _Stream(Exchange):
             elif body:
                 self._write_data(body, flags)
             self.response_complete = bool(flags)
+
+    def _send_now(self, reply: Reply) -> bool:
+        if not 0 < len(reply.body) <= self._get_capacity():
+            return False
+        headers = reply.headers if reply.trailers else [*reply.headers, (b"date", self._connection.server.get_date())]
+        head = header_compression.encode_status(reply.status) + header_compression.encode(headers)
+        self.protocol.write_headers(self.id, head, 0)
+        self._write_data(reply.body, 0 if reply.trailers else _END_STREAM)
+        if reply.trailers:
+            self.protocol.write_headers(self.id, header_compression.encode(reply.trailers), _END_STREAM)
+        return True
 
     def _start_response(self, event: Event) -> None:
         head = header_compression.encode_status(event["status"]) + header_compression.encode(event.get("headers", ()))

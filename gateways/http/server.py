@@ -7,7 +7,7 @@ import contextlib
 import contextvars
 import socket
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from email.utils import formatdate
 from typing import Any
 
@@ -18,6 +18,7 @@ from holdfast.gateways.http import tls
 from holdfast.gateways.http.addresses import Client, is_within, normalize_host
 from holdfast.gateways.http.connection import Connection
 from holdfast.gateways.http.connection_limit import ConnectionLimit
+from holdfast.gateways.http.exchange import Exchange
 from holdfast.gateways.http.handshakes import Handshakes
 from holdfast.gateways.http.settings import ListenerSettings, parse_networks
 
@@ -39,6 +40,7 @@ class Server:
     tls_context: None for plain HTTP. It may be replaced; existing connections are not affected.
     stall_s: how long a client may stall a request by neither reading nor sending.
     context: each request starts with a copy, even if an earlier request's task starts it.
+    offer: receives each complete request and its body. If it returns True, it later calls `respond` or `start`.
     tasks: the running requests.
     """
 
@@ -51,7 +53,9 @@ class Server:
         tls_context: tls.Context | None,
         limit: ConnectionLimit,
         stall_s: float,
+        offer: Callable[[Exchange, bytes], bool] | None = None,
     ) -> None:
+        self.offer = offer
         self.app = app
         self.sockets = list(sockets)
         self.settings = settings

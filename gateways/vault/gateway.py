@@ -106,13 +106,8 @@ class VaultGateway:
             return
         if reply.status == 204 and scope["method"] == "HEAD" and scope["raw_path"].endswith(b"/acme/new-nonce"):
             reply = reply._replace(status=200)  # RFC 8555, 7.2
-        fields = [_NO_STORE, *reply.headers]
-        if reply.headers and _NO_STORE[0] in dict(reply.headers):  # a binary plugin's own choice
-            del fields[0]
-        if reply.status != 204:
-            fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]
         body = b"" if scope["method"] == "HEAD" else reply.body
-        start = {"type": "http.response.start", "status": reply.status, "headers": fields}
+        start = {"type": "http.response.start", "status": reply.status, "headers": response_headers(reply)}
         await self._interceptor.outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
 
     async def _serve(
@@ -128,19 +123,19 @@ class VaultGateway:
                 AUDITED_HEADERS.set((*AUDITED_HEADERS.get(), (URI_HEADER, uri, True)))
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
-            return await self._interceptor.serve(SNAPSHOT_ENTRY, _call_of, source, stream, send)
+            return await self._interceptor.serve(SNAPSHOT_ENTRY, call_from, source, stream, send)
         body = await self._body(receive, path)
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
         parsed = _parse(scope, headers, path, b"" if deferred else body)
         if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
             follow = partial(stream_log, self._handle, parsed.data, receive)
-            return await self._interceptor.serve(MONITOR_ENTRY, _call_of, source, follow, send)
+            return await self._interceptor.serve(MONITOR_ENTRY, call_from, source, follow, send)
         if _wants_redirect(headers) and (leader := self._leader_address()) and not _is_downgrade(leader, scope):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
             reply = partial(self._serve_large, body, partial(_parse, scope, headers, path))
-            return await self._interceptor.serve(_entry(parsed), _call_of, source, reply, parsed)
-        return await self._interceptor.serve(_entry(parsed), _call_of, source, self._serve_request, parsed)
+            return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
+        return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
 
     async def _body(self, receive: Receive, path: str) -> bytes:
         return await receive_body(receive, self._interceptor.intake, _BODY_BYTES_MAX.get(path, RECEIVED_BYTES_MAX))
@@ -203,6 +198,16 @@ class VaultGateway:
         return build_response(hint, parsed.operation, parsed.path, call.id)._replace(status=404)
 
 
+def response_headers(reply: VaultResponse) -> list[tuple[bytes, bytes]]:
+    """Return all headers of a response."""
+    fields = [_NO_STORE, *reply.headers]
+    if reply.headers and _NO_STORE[0] in dict(reply.headers):  # a binary plugin's own choice
+        del fields[0]
+    if reply.status != 204:
+        fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]
+    return fields
+
+
 def _encode(response: Response, parsed: VaultRequest, call: Call) -> VaultResponse:
     if parsed.operation is Operation.READ:
         response = with_disabled_features(parsed.path, response)
@@ -225,14 +230,15 @@ def _entry(parsed: VaultRequest) -> Entry:
 
     Metrics show only the operation: a path can be as sensitive as a secret.
     """
-    return _PROBE if parsed.path in _UNCOUNTED and not parsed.help else _ENTRIES[parsed.operation]
+    return _PROBE if parsed.path in _UNCOUNTED and not parsed.help else ENTRIES[parsed.operation]
 
 
-_ENTRIES = {operation: Entry(name=f"Vault/{operation.value}", wraps=True) for operation in Operation}
+ENTRIES = {operation: Entry(name=f"Vault/{operation.value}", wraps=True) for operation in Operation}
 _PROBE = Entry(name="Vault/probe", counted=False, wraps=True)
 
 
-def _call_of(request: tuple[Scope, Mapping[str, str]], call_id: str) -> Call:
+def call_from(request: tuple[Scope, Mapping[str, str]], call_id: str) -> Call:
+    """Parse the metadata of a call from its scope and `headers_of`."""
     scope, headers = request
     tls = scope["extensions"].get("tls") or {}
     return call_of(

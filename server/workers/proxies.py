@@ -217,3 +217,7 @@ class RateLimiterProxy(RateLimiter):
         """Take a token from all of these buckets or from none."""
         exhausted = await self._link.call("take_tokens", buckets)
         return None if exhausted is None else Exhausted(*exhausted)
+
+    async def take_all(self, requests: Sequence[Sequence[tuple[Hashable, Limit]]]) -> list[Exhausted | None]:
+        """Call `take` with the buckets of each request, in one round trip."""
+        return await asyncio.gather(*map(self.take, requests))

@@ -25,6 +25,7 @@ from holdfast.core.outbound.resources import resources
 from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
+from holdfast.gateways.batched_reads import BatchedReads
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.common.usage import Usage
 from holdfast.gateways.grpc.gateway import GrpcGateway
@@ -130,7 +131,9 @@ class Worker:
         )
         self._relay = Relay(link)
         self._local = self._wire_gateways()
-        self._ports = ClientPorts(config, self._serve_call, self._metrics.limits)
+        self._ports = ClientPorts(
+            config, self._serve_call, self._metrics.limits, BatchedReads(self._core, self._interceptor)
+        )
         self._hints = NodeHints(accepts_batches=False, is_secondary=False, leader_address="", log_levels={})
         send_line = partial(asyncio.get_running_loop().call_soon_threadsafe, link.notify, "log_line")
         self._log_lines = LineHandler(config.node_id, send_line)

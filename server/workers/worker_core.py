@@ -95,6 +95,7 @@ class WorkerCore:
             on_authorized=clients.note,
         )
         self.inspector = self._core.inspector
+        self.is_batchable = self._core.is_batchable
         self._consensus.subscribe(self._applied)
         link.handlers["clear_caches"] = self._core.clear_caches
 
@@ -122,6 +123,26 @@ class WorkerCore:
         if self._audit.is_failing:
             return await asyncio.gather(*map(self._hand_over_unaudited, requests, outcomes))
         return outcomes
+
+    async def read_batch(self, requests: Sequence[Request]) -> dict[int, Response | HoldfastError]:
+        """Serve the reads of several clients like `Core.read_batch`."""
+        if self._audit.is_failing:
+            return {}
+        if all(request.consistency is Consistency.STALE for request in requests):
+            try:
+                await self.main.synchronize()
+            except HoldfastError:
+                return {}
+        outcomes = await self._core.read_batch(requests)
+        return await self._hand_over_batch(requests, outcomes)
+
+    async def _hand_over_batch(
+        self, requests: Sequence[Request], outcomes: dict[int, Response | HoldfastError]
+    ) -> dict[int, Response | HoldfastError]:
+        if not self._audit.is_failing:
+            return outcomes
+        retries = [self._hand_over_unaudited(requests[index], outcome) for index, outcome in outcomes.items()]
+        return dict(zip(outcomes, await asyncio.gather(*retries), strict=True))
 
     async def _hand_over_unaudited(
         self, request: Request, outcome: Response | HoldfastError

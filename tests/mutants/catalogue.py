@@ -1,6 +1,7 @@
 """All mutants."""
 
 from mutants import (
+    batched_reads,
     clients,
     copies,
     durability,
@@ -50,6 +51,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *keys.MUTANTS,
     *secondaries.MUTANTS,
     *failover.MUTANTS,
+    *batched_reads.MUTANTS,
     *workers.MUTANTS,
     *remote_writes.MUTANTS,
     *engines.MUTANTS,

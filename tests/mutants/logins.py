@@ -27,8 +27,8 @@ MUTANTS = (
         Edit(
             "core/reads/decision_cache.py",
             "DecisionCache.put",
-            "target.is_guarded or admitted.token.entry.num_uses",
-            "admitted.token.entry.num_uses",
+            "target = admitted.target",
+            "target = msgspec.structs.replace(admitted.target, is_guarded=False)",
         ),
         _approle("network_rules_apply_to_each_login"),
     ),

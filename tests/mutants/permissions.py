@@ -133,8 +133,8 @@ MUTANTS = (
         Edit(
             "storage/cache.py",
             "RecordCache.sealed",
-            "value is not None and len(value) <= _SEALED_BYTES_MAX and (applies == self.applies)",
-            "value is not None and len(value) <= _SEALED_BYTES_MAX",
+            "applies == self.applies",
+            "True",
         ),
         _cache("record_changed_during_read_is_not_cached_stale"),
     ),
@@ -240,7 +240,7 @@ MUTANTS = (
     Mutant(
         "permissions_a_sealed_node_gives_the_answer_that_it_was_auditing",
         "a secret leaves a node that has dropped its keys",
-        Edit("core/reads/batch.py", "ReadBatch.recorded", "self._intake.gate()", ""),
+        Edit("core/reads/read_path.py", "ReadPath._release", "self.intake.gate()", ""),
         _AUDITED_SEAL,
     ),
     Mutant(

@@ -121,7 +121,7 @@ class Life:
     def __init__(self, *, keeps: bool) -> None:
         self.node = CoreNode(audit=AuditBroker([self]), methods=[DoorMethod()])
         if not keeps:
-            self.node.core._cache.find = lambda name: None  # type: ignore[method-assign]
+            self.node.core._cache.find = self.node.core._cache.value = lambda name: None
         self.lines: list[Any] = []
         self.tokens: list[str] = []
         self.accessor = ""

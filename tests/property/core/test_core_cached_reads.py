@@ -3,16 +3,15 @@
 import asyncio
 import contextlib
 from typing import Any
-from unittest.mock import patch
 
 import hypothesis.strategies as st
 from hypothesis import given, settings
 from support.core_node import CoreNode
 from support.examples import examples
+from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker
 from holdfast.proto.errors import HoldfastError
-from holdfast.storage.cache import RecordCache
 
 POLICY = 'path "secret/data/*" {\n capabilities = [%s]\n%s}'
 
@@ -116,7 +115,7 @@ def test_cached_read_equals_uncached(steps: list[str], ttl_h: int) -> None:
             for asked in READS:
                 answered = await read(*asked)
                 assert answered == await read(*asked, together=True)
-                with patch.object(RecordCache, "find", return_value=None):
+                with without_caches():
                     assert answered == await read(*asked)
 
     asyncio.run(main())

@@ -6,7 +6,6 @@ import contextlib
 import json
 from random import Random
 from typing import Any
-from unittest.mock import patch
 
 import hypothesis.strategies as st
 import pytest
@@ -14,11 +13,12 @@ from hypothesis import Phase, given, note, settings
 from support.core_node import CoreNode
 from support.examples import examples
 from support.other_engines import DoorMethod
+from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Request
 from holdfast.proto.errors import HoldfastError, Sealed
-from holdfast.storage.cache import BUDGET_BYTES, RecordCache
+from holdfast.storage.cache import BUDGET_BYTES
 
 NAMESPACES = ("", "n")
 USERS = ("ann", "bob", "cy")
@@ -142,7 +142,7 @@ def test_read_with_shared_decision_cache_equals_uncached(seed: int, budget_bytes
         await world.populate()
         requests = [world.request() for _ in range(40)]
         for _ in range(8):
-            with patch.object(RecordCache, "find", return_value=None), patch.object(RecordCache, "keep"):
+            with without_caches():
                 expected = await world.read(requests, batched=False)
             for batched in world.random.sample([False, True], 2):
                 assert await world.read(requests, batched=batched) == expected

@@ -11,6 +11,7 @@ from holdfast.cluster.raft.consensus import Applied, Conflicted
 from holdfast.proto.errors import NotFound
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
+from holdfast.storage.bulk_view import BulkView
 from holdfast.storage.cache import RecordCache
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
@@ -26,6 +27,9 @@ class World:
 
     def begin(self) -> Transaction:
         return Transaction(self.consensus, self.barrier, self.cache)
+
+    def bulk(self, bytes_max: int = 10_000) -> BulkView:
+        return BulkView(self.consensus, self.barrier, self.cache, "shared", bytes_max)
 
     async def put(self, path: str, value: bytes) -> None:
         txn = self.begin()
@@ -255,12 +259,12 @@ async def test_raw_record_cache_follows_every_change() -> None:
     world.consensus.values = counted  # type: ignore[method-assign]
     a, none, large = (world.begin().physical(f"shared/{name}") for name in ("a", "none", "large"))
     for _ in range(3):
-        assert await world.begin().opened([a, none, large]) == [b"one", None, b"x" * 2000]
+        assert await world.bulk().get(["a", "none", "large"]) == [b"one", None, b"x" * 2000]
     assert asked == [a, none, large, none, large, none, large]
     await world.put("shared/a", b"two")
-    assert await world.begin().opened([a]) == [b"two"]
+    assert await world.bulk().get(["a"]) == [b"two"]
     world.cache.clear()
-    assert await world.begin().opened([a]) == [b"two"]
+    assert await world.bulk().get(["a"]) == [b"two"]
     assert asked[7:] == [a, a]
 
 
@@ -276,6 +280,13 @@ async def test_record_changed_during_read_is_not_cached_stale() -> None:
         return found
 
     world.consensus.values = slowly  # type: ignore[method-assign]
-    key = world.begin().physical("shared/a")
-    assert await world.begin().opened([key]) == [b"old"]
-    assert await world.begin().opened([key]) == [b"new"]
+    assert await world.bulk().get(["a"]) == [b"old"]
+    assert await world.bulk().get(["a"]) == [b"new"]
+
+
+async def test_a_record_that_a_bulk_view_skips_is_not_cached_as_missing() -> None:
+    world = World()
+    for name in "ab":
+        await world.put(f"shared/{name}", b"x" * 100)
+    assert await world.bulk(200).parsed(["a", "b", "none"], bool) == [True, None, False]
+    assert await world.bulk(200).parsed(["a", "b"], bool) == [True, True]

@@ -109,7 +109,7 @@ async def test_a_record_decrypts_after_another_key_took_its_term_number() -> Non
         await rome.unseal()
         transaction = Transaction(rome.raft, rome.seal.barrier)
         keys = [transaction.physical(path) for path in ("shared/x", "local/token", "local/none")]
-        assert await transaction.opened(keys) == [b"of Paris", b"of Rome", None]
+        assert rome.seal.barrier.decrypt_all(keys, await rome.raft.values(keys)) == [b"of Paris", b"of Rome", None]
         with pytest.raises(Corruption):
             rome.seal.barrier.decrypt_current(b"purpose", batch_token)
         await asyncio.sleep(REQUESTS_GONE_S / 2)

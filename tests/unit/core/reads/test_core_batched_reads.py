@@ -169,13 +169,10 @@ async def test_only_immediate_read_returns_stored_encoding() -> None:
     assert unwrapped["data"] == {"is": "a"}
 
 
-async def test_cached_response_is_recomputed_only_when_dependencies_change() -> None:
+async def test_a_plugin_that_names_a_stored_field_gets_current_responses() -> None:
     class Shelf(NotesEngine):
-        asked = 0
-
         def paths(self) -> Sequence[PathSpec]:
             async def read(ctx: HandlerContext, view: StorageView) -> Response:
-                self.asked += 1
                 label = await view.parsed("label", lambda record: (record or b"").decode())
                 data = {"book": StoredJson(await view.get("book") or b""), "label": label}
                 ends = ctx.now.replace(microsecond=0) + timedelta(hours=1)
@@ -187,7 +184,7 @@ async def test_cached_response_is_recomputed_only_when_dependencies_change() -> 
 
             put = OperationSpec(write, "Writes.", {"value": Text("What.")})
             return [
-                PathSpec("shelf", {Operation.READ: OperationSpec(read, "Reads.")}),
+                PathSpec("shelf", {Operation.READ: OperationSpec(read, "Reads.", coalesces=True)}),
                 PathSpec("{what}", {Operation.CREATE: put, Operation.UPDATE: put}),
             ]
 
@@ -195,20 +192,17 @@ async def test_cached_response_is_recomputed_only_when_dependencies_change() -> 
     node = await CoreNode(engines=[shelf]).bootstrap()
     await node.ask("update", "sys/mounts/n", {"type": "notes"})
 
-    async def read() -> tuple[Any, int]:
-        before = shelf.asked
+    async def read() -> Any:
         answers = [await node.ask("read", "n/shelf", as_stored=True) for _ in range(3)]
         assert answers == [answers[0]] * 3
-        return answers[0], shelf.asked - before
+        return answers[0]
 
     await node.ask("update", "n/book", {"value": "1"})
-    assert await read() == ({"book": StoredJson(b"1"), "label": ""}, 1)
+    assert await read() == {"book": StoredJson(b"1"), "label": ""}
     await node.ask("update", "n/book", {"value": "2"})
-    assert await read() == ({"book": StoredJson(b"2"), "label": ""}, 0)
+    assert await read() == {"book": StoredJson(b"2"), "label": ""}
     await node.ask("update", "n/label", {"value": "new"})
-    assert await read() == ({"book": StoredJson(b"2"), "label": "new"}, 1)
-    node.time += 3600
-    assert (await read())[1] == 1
+    assert await read() == {"book": StoredJson(b"2"), "label": "new"}
     await node.ask("delete", "sys/mounts/n")
     with pytest.raises(NotFound):
         await read()

@@ -6,6 +6,7 @@ from unittest.mock import patch
 import pytest
 from support.core_node import CoreNode, RecordingAuditDevice
 from support.other_engines import DoorMethod
+from support.read_front import without_caches
 
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.core.audit import AuditBroker
@@ -109,7 +110,7 @@ async def test_reading_many_secrets_does_not_evict_tokens() -> None:
     with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
         for token in tokens:
             await node.ask("read", "secret/data/a/x", token=token)
-    assert get.call_count == len(tokens), "only the data, for each read"
+    assert get.call_count <= 3, "only the records of the secret"
 
 
 async def test_a_full_cache_admits_a_secret_only_when_it_is_read_again() -> None:
@@ -147,7 +148,7 @@ async def test_the_load_shedder_and_the_request_share_one_token_lookup() -> None
     assert look_up.call_count == 1
 
 
-async def test_a_repeated_read_with_details_reads_only_the_data_and_is_audited_as_without_a_cache() -> None:
+async def test_a_repeated_read_with_details_reads_no_record_and_is_audited_as_without_a_cache() -> None:
     device = RecordingAuditDevice()
     node, (token,) = await create_fleet("secret/*", ["a"], audit=AuditBroker([device]))
 
@@ -165,8 +166,8 @@ async def test_a_repeated_read_with_details_reads_only_the_data_and_is_audited_a
         first, _ = await read(**parameters), await read(**parameters)
         with patch.object(node.consensus, "get", wraps=node.consensus.get) as get:
             assert await read(**parameters) == first
-        assert get.call_count == 1
-        with patch.object(node.core._cache, "find", return_value=None), patch.object(node.core._cache, "keep"):
+        assert get.call_count == 0
+        with without_caches():
             assert await read(**parameters) == first
 
 

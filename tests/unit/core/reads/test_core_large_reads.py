@@ -22,6 +22,9 @@ async def test_only_small_secrets_are_read_synchronously(monkeypatch: Any) -> No
 
     monkeypatch.setattr(node.consensus, "values", noted)
     asked = [node.request("read", f"secret/data/{name}", as_stored=True) for name in ("small", "large")]
+    for _ in range(2):  # the batch learns which one is large
+        await node.core.read_all(asked)
+    at_once.clear()
     for _ in range(3):
         answers = await node.core.read_all(asked)
         assert all(isinstance(answer, Response) for answer in answers)

@@ -86,8 +86,7 @@ async def test_workers_read_and_write_secrets_without_the_request_path_of_the_ma
         assert not rig.handed_over
 
 
-async def test_reads_that_wait_for_their_records_stay_in_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.core.reads.batch.RECORDS_WAIT_S", 600)
+async def test_reads_that_wait_for_their_records_stay_in_one_batch() -> None:
     async with node_with_workers() as rig:
         worker = rig.workers[0]
         for number in range(9):
@@ -101,7 +100,6 @@ async def test_reads_that_wait_for_their_records_stay_in_one_batch(monkeypatch: 
 async def test_a_batched_read_whose_secret_is_replaced_between_its_records_is_evaluated_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("holdfast.core.reads.batch.RECORDS_WAIT_S", 600)
     async with node_with_workers() as rig:
         worker, node, call = rig.workers[0], rig, rig.workers[0].link.call
         await node.ask("update", "secret/config", {"max_versions": 1})
@@ -111,7 +109,7 @@ async def test_a_batched_read_whose_secret_is_replaced_between_its_records_is_ev
         gets = itertools.count(1)
 
         async def replace_before_the_second_get(name: str, *arguments: object) -> object:
-            if name == "get" and next(gets) == 2:
+            if name == "values" and next(gets) == 2:
                 await node.ask("update", SECRET, value(2))
             return await call(name, *arguments)
 
@@ -584,3 +582,30 @@ async def test_the_role_quota_of_an_auth_method_that_workers_lack_applies_to_the
         await worker.ask("update", "auth/plugin/login", login, token="")
         with pytest.raises(Overloaded):
             await worker.ask("update", "auth/plugin/login", login, token="")
+
+
+@pytest.mark.parametrize("consistency", list(Consistency))
+async def test_a_batch_waits_for_the_main_process(consistency: Consistency) -> None:
+    async with node_with_workers() as rig:
+        worker = rig.workers[0]
+        await rig.ask("update", SECRET, value(1))
+        await read(worker)
+        requests = [Request(operation=Operation.READ, path=SECRET, token=rig.token, consistency=consistency)]
+        assert await worker.core.read_batch(requests)
+        with patch.object(worker.link, "call", side_effect=Sealed("the node is sealed")):
+            assert not await worker.core.read_batch(requests)
+
+
+async def test_a_batch_that_a_worker_cannot_audit_is_handed_over(tmp_path: Path) -> None:
+    own = tmp_path / "audit.worker-1.log"
+    async with node_with_workers() as rig:
+        await rig.ask("update", SECRET, value(1))
+        await enable_audit(rig, tmp_path / "audit.log")
+        worker = rig.workers[0]
+        for _ in range(2):
+            await read(worker)
+        own.unlink()
+        own.mkdir()
+        outcomes = await worker.core.read_batch([Request(operation=Operation.READ, path=SECRET, token=rig.token)])
+        assert outcomes[0].data["data"] == value(1)["data"]
+    assert (tmp_path / "audit.log").read_text().count('"operation":"read"') == 2

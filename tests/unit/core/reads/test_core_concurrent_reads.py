@@ -1,19 +1,17 @@
-"""Concurrent reads from many clients are coalesced without changing their responses."""
+"""Concurrent reads from many clients get their own responses and audit entries."""
 
 import asyncio
 from collections.abc import Sequence
 from typing import Any
 from unittest.mock import patch
 
-import pytest
 from support.audit_lines import entry_of
 from support.core_node import CoreNode, RecordingAuditDevice
+from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Response, StoredJson
 from holdfast.proto.errors import AuditFailed, Sealed, Unauthenticated
-from holdfast.storage.cache import RecordCache
-from holdfast.storage.transaction import Transaction
 
 
 class Device:
@@ -60,80 +58,40 @@ def text_of(answer: Response) -> bytes:
     return stored.text
 
 
-async def test_coalesced_reads_share_transactions_with_own_responses_and_audit_entries(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    node, device = await a_node(70)
-    begun = []
-    begin = Transaction.__init__
-
-    def counted(self: Transaction, *args: Any) -> None:
-        begun.append(self)
-        begin(self, *args)
-
-    monkeypatch.setattr(Transaction, "__init__", counted)
-    answers = await asyncio.gather(*(read(node, number) for number in range(70)))
-    assert [text_of(answer) for answer in answers] == [b'{"is":%d}' % number for number in range(70)]
-    assert device.entries == [
-        (kind, f"id{number}", f"secret/data/{number}") for number in range(70) for kind in ("request", "response")
-    ]
-    assert len(begun) == 3  # at most 32 reads each, so that other work can run
-
-
-async def test_uncached_reads_and_reads_with_parameters_share_a_transaction() -> None:
+async def test_a_batch_fetches_its_records_together_and_audits_each_read() -> None:
     node, device = await a_node(1)
     for number in range(1, 9):
         await node.ask("update", f"secret/data/{number}", {"data": {"is": number}})
     device.entries.clear()
     requests = [
         node.request("read", f"secret/data/{n}", {"version": 1} if n % 2 else {}, as_stored=True, id=f"id{n}")
-        for n in range(9)
+        for n in range(10)
     ]
-    with patch.object(Transaction, "__init__", autospec=True, side_effect=Transaction.__init__) as begin:
-        responses = await asyncio.gather(*map(node.core.handle, requests))
-    assert [text_of(response) for response in responses] == [b'{"is":%d}' % n for n in range(9)]
+    with patch.object(node.consensus, "values", wraps=node.consensus.values) as fetch:
+        responses = await node.core.read_batch(requests)
+    assert {n: text_of(response) for n, response in responses.items()} == {n: b'{"is":%d}' % n for n in range(9)}
     assert device.entries == [
         (kind, f"id{n}", f"secret/data/{n}") for n in range(9) for kind in ("request", "response")
     ]
-    assert begin.call_count == 1
+    assert fetch.call_count == 2
 
 
-async def test_coalesced_reads_are_audited_with_their_own_parameters() -> None:
+async def test_batched_reads_are_audited_with_their_own_parameters() -> None:
     device = RecordingAuditDevice()
     node = await CoreNode(audit=AuditBroker([device])).bootstrap()
     for number in range(2):
         await node.ask("update", "secret/data/a", {"data": {"is": number}})
     parameters: list[dict[str, Any]] = [{"version": 1}, {"version": 2}, {}, {"version": 1}]
-    with patch.object(RecordCache, "find", return_value=None):
-        expected = [await node.ask("read", "secret/data/a", data) for data in parameters]
+    requests = [node.request("read", "secret/data/a", data, as_stored=True) for data in parameters]
+    with without_caches():
+        expected = [(await node.core.handle(request)).data for request in requests]
     expected_entries = device.entries[-8:]
-    await node.ask("read", "secret/data/a")
-    assert await asyncio.gather(*(node.ask("read", "secret/data/a", data) for data in parameters)) == expected
+    await node.core.handle(requests[0])
+    assert [response.data for response in (await node.core.read_batch(requests)).values()] == expected
     assert device.entries[-8:] == expected_entries
 
 
-async def test_a_read_that_waits_does_not_delay_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    node, device = await a_node(1)
-    for number in (1, 2):
-        await node.ask("update", f"secret/data/{number}", {"data": {"is": number}})
-    device.entries.clear()
-    get, ready = Transaction.parsed, asyncio.Event()
-
-    async def slow_for_one_secret(self: Transaction, path: str, *args: Any, **kwargs: Any) -> Any:
-        if path.endswith("/meta/1"):
-            await ready.wait()
-        return await get(self, path, *args, **kwargs)
-
-    monkeypatch.setattr(Transaction, "parsed", slow_for_one_secret)
-    slow, fast = (asyncio.ensure_future(read(node, number)) for number in (1, 2))
-    assert text_of(await fast) == b'{"is":2}'
-    assert not slow.done()
-    ready.set()
-    assert text_of(await slow) == b'{"is":1}'
-    assert [request_id for _, request_id, _ in device.entries] == ["id2", "id2", "id1", "id1"]
-
-
-async def test_a_coalesced_read_that_writes_is_committed() -> None:
+async def test_a_batched_read_that_writes_is_committed() -> None:
     node, _ = await a_node(2)
     node.consensus.proposed.clear()
     paths = ["secret/data/0", "secret/data/1"]
@@ -172,7 +130,7 @@ async def test_change_while_queued_is_visible_to_later_reads() -> None:
     assert [type(answer) for answer in answers] == [Response, Unauthenticated]
 
 
-async def test_audit_failure_or_seal_withholds_coalesced_responses() -> None:
+async def test_audit_failure_or_seal_withholds_batched_responses() -> None:
     node, device = await a_node()
     device.fails = True
     answers = await asyncio.gather(*(read(node, number) for number in range(3)), return_exceptions=True)
@@ -188,7 +146,7 @@ async def test_audit_failure_or_seal_withholds_coalesced_responses() -> None:
     assert [type(answer) for answer in answers] == [Sealed] * 3
 
 
-async def test_coalesced_reads_yield_to_late_consensus() -> None:
+async def test_batched_reads_yield_to_late_consensus() -> None:
     node, _ = await a_node()
     node.consensus.overdue_turns = 20
     answers = await asyncio.gather(*(read(node, number) for number in range(3)))
