@@ -13,11 +13,13 @@ import msgpack
 import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
+from support.generated_snapshots import open_generated
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, pack_archive
 from holdfast.client.migration.snapshot import streams
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.client.migration.snapshot.errors import SnapshotError
+from holdfast.client.migration.snapshot.manifest import Manifest
 
 Keys = Mapping[str, bytes]
 Writer = Callable[[Keys], bytes]
@@ -125,3 +127,21 @@ def test_large_record_is_rejected(write: Writer) -> None:
 def test_concatenated_exports_are_rejected() -> None:
     with pytest.raises(SnapshotError, match="data follows the end"):
         read(to_export(SMALL) * 2)
+
+
+def test_export_is_dated_by_its_newest_token() -> None:
+    vault, client = SnapshotWriter(), mock.Mock()
+    for name, created in {"a": 200, "b": 100, "c": None}.items():
+        vault.put(f"sys/token/id/{name}", {"creation_time": created})
+    with open_generated(vault, to_export(vault.stored)) as barrier:
+        Manifest().store(client, barrier)
+    assert client.logical.write.call_args.args[1]["source_time"] == 200
+
+
+@pytest.mark.parametrize("has_stored_keys", [True, False], ids=["current", "before Vault 1.3"])
+def test_wrong_unseal_keys_are_named(has_stored_keys: bool) -> None:
+    stored = SnapshotWriter().stored
+    if not has_stored_keys:
+        del stored["core/hsm/barrier-unseal-keys"]
+    with pytest.raises(SnapshotError, match="keys do not decrypt"), open_generated(SnapshotWriter(), to_export(stored)):
+        pass

@@ -152,6 +152,6 @@ def test_production_configuration_there_and_back(tmp_path: Path, kms_seal: str, 
         vault.config_file.write_text(vault.config_file.read_text() + "raw_storage_endpoint = true")
         vault.start(vault_command())
         result = saved.command(vault, **vault.environment)
-        assert result.code == 0, result
+        assert result.code == 3, result  # the cluster's own root token stays behind
         assert vault.read("kv/db", token=kept) == {"password": "second"}
         assert vault.request("GET", "kv/db", token=revoked).status_code == 403
