@@ -32,6 +32,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import CREATES_ONLY
@@ -194,7 +195,9 @@ def _requested_tag(ctx: HandlerContext) -> str:
     try:
         return text if text.startswith("v1:") else base64.b64decode(text, validate=True).decode()
     except ValueError:
-        raise InvalidArgument("role_tag is neither a role tag nor valid base64", field="role_tag") from None
+        raise InvalidArgument(
+            "role_tag is neither a role tag nor valid base64", field="role_tag", details=UNDECODABLE
+        ) from None
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)

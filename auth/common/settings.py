@@ -11,6 +11,7 @@ from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.presentation import Presentation
@@ -98,7 +99,9 @@ class Settings(Generic[T]):
         """Return the auth method's configuration. Raises FailedPrecondition if it is missing or forbidden."""
         settings = await (view.parsed(self._path, self._decode) if self._cached else self.find(view))
         if settings is None:
-            raise FailedPrecondition(f"the auth method is not configured: write to its path {self._path}")
+            raise FailedPrecondition(
+                f"the auth method is not configured: write to its path {self._path}", details=MISSING_PREREQUISITE
+            )
         if problem := self._missing(settings):
             raise FailedPrecondition(problem)
         if insecure.is_forbidden():

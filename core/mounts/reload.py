@@ -16,6 +16,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, mount_table
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
 from holdfast.core.plugin.binary import catalog
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
@@ -51,7 +52,11 @@ async def _reload_mounts(ctx: HandlerContext, view: StorageView) -> Response:
     mounts = await _mounts(ctx, view)
     paths = [f"{path.strip('/')}/" for path in paths or ()]
     if any(path not in mounts.keys() | BUILT_IN for path in paths):
-        raise InvalidArgument("cannot fetch mount entry: see sys/mounts and sys/auth for the paths", field="mounts")
+        raise InvalidArgument(
+            "cannot fetch mount entry: see sys/mounts and sys/auth for the paths",
+            field="mounts",
+            details=MISSING_PREREQUISITE,
+        )
     if plugin:
         return await _reload_by_name(ctx, view, "unknown", plugin)
     return await _respond(ctx, view, await _binary_uuids(view, (mounts[path] for path in paths if path in mounts)))

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from holdfast.core.pipeline.call import Admitted
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+from holdfast.core.pipeline.call import Admitted, Target
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
 FAILED_IN = "failed_in"
 """The error detail that holds the mount's type. It is set only in Vault mode, on Vault's API."""
@@ -13,3 +13,10 @@ def attribute_to_mount(error: HoldfastError, admitted: Admitted) -> None:
     """Mark an error of a handler or a side effect. The subclasses describe the cluster, so they are not marked."""
     if admitted.context.like_vault and admitted.route.mount and type(error) in (Unavailable, FailedPrecondition):
         error.details[FAILED_IN] = admitted.route.mount_type
+
+
+def attribute_to_route(error: HoldfastError, target: Target) -> None:
+    """Mark the rejection of a request's parameters, which precedes its handler."""
+    mount = None if isinstance(target.match, HoldfastError) else target.match.mount
+    if mount and target.vault_mode and target.call.request.lenient and isinstance(error, InvalidArgument):
+        error.details[FAILED_IN] = mount.type

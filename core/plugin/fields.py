@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, NamedTuple
 
 from holdfast.common.durations import parse_seconds
+from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE
 from holdfast.core.plugin.labels import label_of
 from holdfast.core.plugin.presentation import Format, Reference
 from holdfast.proto.errors import InvalidArgument
@@ -382,7 +383,9 @@ class Base64(Field):
             decoded = base64.b64decode(value, validate=True)
         except (ValueError, binascii.Error):
             # Not chained: the cause may quote the value.
-            raise InvalidArgument(f"{name} must be base64 of at most {self.bytes_max} bytes", field=name) from None
+            raise InvalidArgument(
+                f"{name} must be base64 of at most {self.bytes_max} bytes", field=name, details=UNDECODABLE
+            ) from None
         return decoded
 
     def schema(self) -> dict[str, Any]:
@@ -456,7 +459,9 @@ def nulls_as_empty(
 
 def not_null(name: str) -> InvalidArgument:
     """Return the error for a parameter that must not be null."""
-    return InvalidArgument(f"{name} must not be null: send a value, or omit the parameter", field=name)
+    return InvalidArgument(
+        f"{name} must not be null: send a value, or omit the parameter", field=name, details=NULL_PARAMETER
+    )
 
 
 def _null_value(spec: Field) -> Any:
@@ -527,7 +532,7 @@ def missing(spec: Field, name: str, within: str = "") -> InvalidArgument:
     full_name = f"{within}.{name}" if within else name
     starts_with_acronym = any(letter.isupper() for letter in spec.help.partition(" ")[0][1:])
     description = spec.help if starts_with_acronym else spec.help[:1].lower() + spec.help[1:]
-    return InvalidArgument(f"{full_name} is missing: {description}", field=full_name)
+    return InvalidArgument(f"{full_name} is missing: {description}", field=full_name, details=MISSING_PARAMETER)
 
 
 def _integer(value: object, name: str, minimum: int, maximum: int) -> int:

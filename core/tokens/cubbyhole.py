@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
 from holdfast.core.plugin.names import all_names
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -62,7 +63,9 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data:
-        raise InvalidArgument("the data is empty: provide at least one key-value pair", field="data")
+        raise InvalidArgument(
+            "the data is empty: provide at least one key-value pair", field="data", details=MISSING_PARAMETER
+        )
     view.put(ctx.fields["path"], await encode_data(dict(ctx.data)))
     return Response()
 

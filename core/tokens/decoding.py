@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.proto.errors import InvalidArgument
 
 _FIELDS = {
@@ -20,7 +21,9 @@ async def _decode(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: 
         token = bytes(a ^ b for a, b in zip(mixed, ctx.data["otp"].encode(), strict=True)).decode("ascii")
     except ValueError:
         raise InvalidArgument(
-            "error xoring token: encoded_token and otp must come from the same token generation", field="encoded_token"
+            "error xoring token: encoded_token and otp must come from the same token generation",
+            field="encoded_token",
+            details=UNDECODABLE,
         ) from None
     return Response(data={"token": token})
 

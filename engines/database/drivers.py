@@ -14,6 +14,7 @@ from holdfast.common import insecure
 from holdfast.core.outbound.caller import current_caller, in_lane
 from holdfast.core.outbound.resources import resources
 from holdfast.core.plugin.binary.host import PluginHost
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
@@ -230,5 +231,6 @@ def check_allowed(config: Config, role: str) -> None:
     """Raise FailedPrecondition if the role is not in the connection's `allowed_roles`."""
     if not is_allowed(config, role):
         raise FailedPrecondition(
-            "not an allowed role: the connection does not allow this role; see allowed_roles in config/<name>"
+            "not an allowed role: the connection does not allow this role; see allowed_roles in config/<name>",
+            details=MISSING_PREREQUISITE,
         )

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, TypeVar
 import msgspec
 
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, StorageView, records
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.presentation import Format
@@ -190,7 +191,9 @@ async def connection(view: StorageView, name: str) -> Config:
     """Return a connection. Raises InvalidArgument if it does not exist, as Vault clients expect."""
     config = await find(view, CONFIG, name, Config)
     if config is None:
-        raise InvalidArgument("the connection does not exist: create it at config/<name>", field="name")
+        raise InvalidArgument(
+            "the connection does not exist: create it at config/<name>", field="name", details=MISSING_PREREQUISITE
+        )
     return config
 
 

@@ -17,6 +17,7 @@ from typing import Annotated
 import msgspec
 
 from holdfast.core.plugin import Duration, StorageView, Text
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.records import find, save
@@ -150,5 +151,7 @@ async def load_config(view: StorageView, *, allows_node: bool = False) -> Config
         if pending.endpoint == ENDPOINT:
             return Config(**msgspec.structs.asdict(pending), credentials=NODE_IDENTITY)
     if config is None:
-        raise FailedPrecondition("no credentials are configured: write a service account key to config")
+        raise FailedPrecondition(
+            "no credentials are configured: write a service account key to config", details=MISSING_PREREQUISITE
+        )
     return config

@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
     deleted_connections,
 )
 from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
@@ -243,7 +244,9 @@ async def load_config(view: StorageView) -> Config:
     """Return the configuration. Raises FailedPrecondition if the engine is not configured."""
     config = await find(view, f"{CONFIG}/{ROOT}", Config)
     if config is None:
-        raise FailedPrecondition("no directory is configured: write url, binddn and bindpass to config")
+        raise FailedPrecondition(
+            "no directory is configured: write url, binddn and bindpass to config", details=MISSING_PREREQUISITE
+        )
     return config
 
 

@@ -18,6 +18,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline, Threads
@@ -128,5 +129,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a role. In Vault mode, deleting a missing role is an error, as in Vault."""
         if ctx.like_vault and await self.find(ctx, view) is None:
-            raise FailedPrecondition("queue is empty: there is no such static role to delete")
+            raise FailedPrecondition(
+                "queue is empty: there is no such static role to delete", details=MISSING_PREREQUISITE
+            )
         return await super().delete(ctx, view)

@@ -23,6 +23,7 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import effects, keys, records
@@ -496,5 +497,9 @@ def _update_index(view: StorageView, there: Index, **changes: Any) -> None:
 
 def _require_id(found: str, field: str = "manual_chain") -> str:
     if not found:
-        raise InvalidArgument(f"{field} names an issuer or key that does not exist in this mount", field=field)
+        raise InvalidArgument(
+            f"{field} names an issuer or key that does not exist in this mount",
+            field=field,
+            details=MISSING_PREREQUISITE,
+        )
     return found

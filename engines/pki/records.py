@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
 from holdfast.core.plugin.records import save as save
@@ -271,6 +272,7 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
             if reference == "default"
             else "unable to find PKI issuer for reference: the mount has no such issuer",
             field="issuer_ref",
+            details=MISSING_PREREQUISITE,
         )
     issuer = await find_cached(view, f"issuers/{issuer_id}", Issuer)
     if issuer is None:

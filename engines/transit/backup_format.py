@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from holdfast.common import json_codec
 from holdfast.core.plugin import MALFORMED
+from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.core.plugin.times import rfc3339
@@ -126,7 +127,9 @@ def decode_backup(text: str, key_id: str) -> tuple[str, Key, dict[int, Material]
     ):
         # Not chained: the cause may quote a key.
         raise InvalidArgument(
-            "backup cannot be parsed: send the value that backup/<name> returned in Holdfast or Vault", field="backup"
+            "backup cannot be parsed: send the value that backup/<name> returned in Holdfast or Vault",
+            field="backup",
+            details=UNDECODABLE,
         ) from None
 
 

@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from holdfast.core.plugin import Compute
+from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, UNSUITABLE_KEY
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.proto.errors import InvalidArgument
@@ -68,7 +69,11 @@ def derive(secret: bytes, context: bytes, length: int) -> bytes:
 def check_context(context: bytes) -> None:
     """Raise InvalidArgument if the context of a derived key is empty."""
     if not context:
-        raise InvalidArgument("missing 'context' for key derivation: a derived key requires a context", field="context")
+        raise InvalidArgument(
+            "missing 'context' for key derivation: a derived key requires a context",
+            field="context",
+            details=MISSING_PARAMETER,
+        )
 
 
 def cbc_key(version: Version, secret: bytes) -> bytes:
@@ -158,6 +163,7 @@ def _encrypt_asymmetric(kind: KeyType, public: bytes, plaintext: bytes, associat
             f"an {kind.name} key encrypts at most {kind.size // 8 - overhead} bytes: use it to encrypt a data"
             " key instead (envelope encryption)",
             field="plaintext",
+            details=UNSUITABLE_KEY,
         ) from None
     return ciphertext
 
@@ -175,6 +181,7 @@ def _decrypt_asymmetric(kind: KeyType, secret: bytes, ciphertext: bytes, associa
                 "cipher: message authentication failed: the RSA ciphertext cannot be decrypted, because it was"
                 " modified, or encrypted with another key or padding_scheme",
                 field="ciphertext",
+                details=UNSUITABLE_KEY,
             ) from None
         raise _decryption_failed() from None
     return plaintext

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Integer, Operation, Response, StorageView, Text
+from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.fields import NotNull, not_null
 from holdfast.core.plugin.helpers.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
 from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
@@ -221,7 +222,9 @@ def _check_batch(ctx: HandlerContext, name: str) -> None:
         return
     allowed = str if name == "plaintext" else str | None
     if not all(isinstance(item.get(name), allowed) for item in items):
-        raise InvalidArgument(f"batch_input must be a list of objects whose {name} is a string", field="batch_input")
+        raise InvalidArgument(
+            f"batch_input must be a list of objects whose {name} is a string", field="batch_input", details=UNDECODABLE
+        )
     if len({bool(item.get("context")) for item in items}) > 1:
         raise InvalidArgument("context should be set either in all the request blocks or in none", field="batch_input")
 

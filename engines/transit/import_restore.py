@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected
@@ -97,7 +98,7 @@ async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
     kind = type_of((data["type"] or DEFAULT).lower(), data["parameter_set"])
     if await store.find(view, name) is not None:
         raise AlreadyExists(
-            "a key with this name already exists: use import_version to add a version to an imported key"
+            "a key with this name already exists: use import_version to add a version to an imported key", field="name"
         )
     if data["derived"] and not kind.derives:
         raise InvalidArgument(f"a key of type {kind.name} does not support key derivation", field="derived")
@@ -132,7 +133,9 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
     name = ctx.fields["name"]
     key = await store.load(view, name)
     if not key.imported:
-        raise FailedPrecondition("this key's latest version was generated, not imported: rotate the key instead")
+        raise FailedPrecondition(
+            "this key's latest version was generated, not imported: rotate the key instead", details=UNSUITABLE_KEY
+        )
     version, secret = await _version_from_request(ctx, view, key.kind)
     if key.in_hsm:
         return await _import_into_hsm(hsm, ctx, view, key, key.kind, secret, {})
@@ -181,7 +184,9 @@ async def _version_from_request(ctx: HandlerContext, view: StorageView, kind: Ke
     wrapped, pem = used(ctx.data["ciphertext"]), ctx.data["public_key"]
     if wrapped is None:
         if not pem:
-            raise InvalidArgument("send the wrapped key as ciphertext, or a public_key", field="ciphertext")
+            raise InvalidArgument(
+                "send the wrapped key as ciphertext, or a public_key", field="ciphertext", details=MISSING_PARAMETER
+            )
         public = Version(created=ctx.now, public=read_public(kind, pem), has_private=False)
         return public, Material(key=b"", hmac_key=ctx.random_bytes(AES_BYTES))
     hashed = _HASHES.get((ctx.data["hash_function"] or "sha256").lower().replace("-", ""))
@@ -195,6 +200,7 @@ async def _version_from_request(ctx: HandlerContext, view: StorageView, kind: Ke
             " wrapping_key using hash_function, followed by the target key, wrapped with that AES key using"
             " AES-KWP",
             field="ciphertext",
+            details=UNDECODABLE,
         )
     return imported_version(ctx, kind, await ctx.compute(read_private, kind, unwrapped))
 
@@ -217,7 +223,8 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     if not (key.exportable and key.allow_plaintext_backup):
         raise FailedPrecondition(
             "this key cannot be backed up: set exportable and allow_plaintext_backup in its configuration,"
-            " which cannot be undone"
+            " which cannot be undone",
+            details=UNSUITABLE_KEY,
         )
     changed = msgspec.structs.replace(key, backed_up=BackupEvent(ctx.now, key.latest))
     store.save(view, name, key, changed, {})
@@ -238,7 +245,8 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     before = await store.find(view, name)
     if before is not None and not ctx.data["force"]:
         raise AlreadyExists(
-            "a key with this name already exists: restore it under another name, or set force to replace it"
+            "a key with this name already exists: restore it under another name, or set force to replace it",
+            field="name",
         )
     if before is not None:
         await check_unprotected(view)

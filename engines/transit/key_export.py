@@ -8,6 +8,7 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin.error_kinds import UNSUITABLE_KEY
 from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import cbc_key
@@ -45,13 +46,16 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
     supported = {ENCRYPTION: kind.encrypts, SIGNING: kind.signs, PUBLIC: kind.has_public_key, CHAIN: kind.signs}
     supported[CBC] = key.type.startswith("aes") and not key.derived
     if not supported.get(what, True):
-        raise InvalidArgument(f"a key of type {key.type} has no {what}", field="what")
+        raise InvalidArgument(f"a key of type {key.type} has no {what}", field="what", details=UNSUITABLE_KEY)
     exported = {}
     for number in versions:
         secret = None if what in _PUBLIC_EXPORT_TYPES else await store.material(view, key, number)
         exported[str(number)] = _export_version(key, number, secret, what)
     if what == CHAIN and ctx.like_vault and not all(exported.values()):
-        raise InvalidArgument("a requested version has no certificate chain: add one at keys/<name>/set-certificate")
+        raise InvalidArgument(
+            "a requested version has no certificate chain: add one at keys/<name>/set-certificate",
+            details=UNSUITABLE_KEY,
+        )
     return Response(data={"name": name, "type": key.kind.api_name, "keys": exported})
 
 
@@ -63,10 +67,13 @@ async def export_wrapped(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     destination, key = await store.load(view, ctx.fields["destination"]), await store.find(view, name)
     if key is None:
-        raise NotFound("no key with this name exists")
+        raise NotFound("no key with this name exists", field="source")
     _check_exportable(key)
     if destination.kind.family is not Family.RSA:
-        raise InvalidArgument("the destination must be an RSA key: import the other side's wrapping_key as public_key")
+        raise InvalidArgument(
+            "the destination must be an RSA key: import the other side's wrapping_key as public_key",
+            details=UNSUITABLE_KEY,
+        )
     exported = {}
     for number in _requested_versions(ctx, key):
         secret = await store.material(view, key, number)

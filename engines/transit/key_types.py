@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, mlkem, rsa
 
 from holdfast.core.plugin import Compute, Text
+from holdfast.core.plugin.error_kinds import UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
 
@@ -136,7 +137,11 @@ class TypeName(Text):
 
     def read(self, value: Any, name: str) -> Any:
         if value == "managed_key":
-            raise InvalidArgument(f"managed keys are not supported: use one of {', '.join(self.choices)}", field=name)
+            raise InvalidArgument(
+                f"managed keys are not supported: use one of {', '.join(self.choices)}",
+                field=name,
+                details=UNSUITABLE_KEY,
+            )
         return super().read(value, name)
 
 
@@ -273,7 +278,9 @@ def read_public(kind: KeyType, pem: str) -> bytes:
     try:
         loaded = serialization.load_pem_public_key(pem.strip().encode())
     except (ValueError, TypeError, UnsupportedAlgorithm):
-        raise InvalidArgument("public_key must be a public key in PEM", field="public_key") from None
+        raise InvalidArgument(
+            "public_key must be a public key in PEM", field="public_key", details=UNDECODABLE
+        ) from None
     _check_type(kind, loaded)
     return _public(kind, loaded)
 

@@ -6,6 +6,7 @@ import base64
 from typing import Any
 
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.core.plugin.names import names_in
@@ -98,7 +99,11 @@ async def create(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("key_size is valid only for keys of type hmac", field="key_size")
     if kind.family is Family.HMAC:
         if ctx.like_vault and not size:
-            raise InvalidArgument(f"key_size is missing: set {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX}", field="key_size")
+            raise InvalidArgument(
+                f"key_size is missing: set {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX}",
+                field="key_size",
+                details=MISSING_PARAMETER,
+            )
         size = size or HMAC_BYTES_MIN
         if not HMAC_BYTES_MIN <= size <= HMAC_BYTES_MAX:
             raise InvalidArgument(f"key_size must be {HMAC_BYTES_MIN} to {HMAC_BYTES_MAX} bytes", field="key_size")

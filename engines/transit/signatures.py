@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 
 from holdfast.core.plugin import Text
+from holdfast.core.plugin.error_kinds import UNSUITABLE_KEY
 from holdfast.core.plugin.helpers.crypto.jose import from_jws, to_jws
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
 from holdfast.proto.errors import InvalidArgument
@@ -151,7 +152,9 @@ def digest_for(kind: KeyType, data: bytes, form: SignatureOptions) -> bytes:
     if not form.prehashed:
         return digest_of(form.hash, data)
     if not (_has_digest_length(data, form) or (form.any_digest and kind.family is Family.ECDSA and data)):
-        raise InvalidArgument(f"with prehashed, input must be a {form.hash} digest", field="input")
+        raise InvalidArgument(
+            f"with prehashed, input must be a {form.hash} digest", field="input", details=UNSUITABLE_KEY
+        )
     return data
 
 
@@ -195,5 +198,7 @@ def _padding(kind: KeyType, form: SignatureOptions, *, signs: bool) -> padding.A
     elif form.salt not in ("auto", "0"):
         salt = int(form.salt)
         if salt > kind.size // 8 - hashed.digest_size - 2:
-            raise InvalidArgument("salt_length is too long for this key and hash", field="salt_length")
+            raise InvalidArgument(
+                "salt_length is too long for this key and hash", field="salt_length", details=UNSUITABLE_KEY
+            )
     return padding.PSS(padding.MGF1(hashed), salt)

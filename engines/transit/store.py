@@ -22,6 +22,7 @@ import msgspec
 
 from holdfast.core.plugin import MALFORMED, StorageView, records
 from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -55,7 +56,7 @@ async def load(view: StorageView, name: str, kind: str = "encryption key") -> Ke
     """Return a key. Raises InvalidArgument if it does not exist, as Vault clients expect. kind: its noun in errors."""
     key = await find(view, name)
     if key is None:
-        raise InvalidArgument(f"{kind} not found: create it at keys/<name>", field="name")
+        raise InvalidArgument(f"{kind} not found: create it at keys/<name>", field="name", details=MISSING_PREREQUISITE)
     return key
 
 

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from holdfast.core.pipeline.failures import FAILED_IN
+from holdfast.core.plugin.error_kinds import (
+    MISSING_PARAMETER,
+    MISSING_PREREQUISITE,
+    NULL_PARAMETER,
+    UNDECODABLE,
+    UNSUITABLE_KEY,
+)
 from holdfast.proto.errors import (
     AlreadyExists,
-    FailedPrecondition,
     HoldfastError,
     InvalidArgument,
     NotFound,
@@ -40,47 +47,57 @@ _NEEDS_CONFIGURATION = ("github", "kerberos", "ldap")
 _TOKEN_ACTIONS = re.compile(r"(?:.+/)?auth/token/[^/]+")
 """The paths at which Vault takes a `token` that is null for an invalid token."""
 
-_REJECTIONS: Mapping[str, str] = {
-    # Something that the request depends on is missing.
-    r".+/(?:creds|static-creds|static-roles)/[^/]+": "not an allowed role",
-    r".+/(?:creds|reset|rotate-root)/[^/]+": "the connection does not exist",
-    r".+/rotate-root": "the auth method has no key to rotate|no credentials are configured|no directory is configured",
-    r".+/(?:backup|byok-export)/.+": "encryption key not found",
-    r".+/(?:cert/(?:delta-)?crl|issuer/[^/]+/(?:revoke|sign-intermediate|sign-verbatim)|root/sign-intermediate"
-    r"|sign-verbatim(?:/[^/]+)?|(?:issue|sign)/[^/]+)": "no default issuer currently|unable to find PKI issuer",
-    r".+/static-role/.+": "queue is empty",
-    r".+/key/[^/]+": "key_ref names an issuer or key that does not exist",
-    r"(?:.+/)?sys/plugins/reload/backend": "cannot fetch mount entry",
-    # The request itself is invalid.
-    r".+/keys/[^/]+/import(?:_version)?": "a key with this name already exists|this key's latest version was generated",
-    r"(?:.+/)?auth/.+/roletag-(?:black|deny)list/.+": "role_tag is neither",
-    r"(?:.+/)?auth/.+/login": "role_id is missing|token is missing: GitHub",
-    r"(?:.+/)?auth/.+/login/.+": "password is missing: the user's password in the directory",
-    r"(?:.+/)?sys/capabilities": "token is missing",
-    r"(?:.+/)?sys/decode-token": "encoded_token is missing|otp is missing|error xoring token",
-    r"(?:.+/)?auth/.+/config": "tenant_id is missing",
-    r".+/config": "binddn is missing",
-    r".+/static-roles/[^/]+": "unsupported credential_type",
-    r".+/role/[^/]+": "creation_ldif is missing",
-    r"(?:.+/)?cubbyhole/.+": "the data is empty",
-    r".+/issue/[^/]+": "key_type must not be null",
+
+class _Rejection(NamedTuple):
+    """Matches the errors of a class or a kind at some paths."""
+
+    cause: type[HoldfastError] | Mapping[str, str]
+    paths: str
+    fields: tuple[str, ...] = ()
+    """The parameters of which the error must name one; empty for any."""
+
+    def matches(self, error: HoldfastError, path: str) -> bool:
+        has_cause = isinstance(error, self.cause) if isinstance(self.cause, type) else _has_kind(error, self.cause)
+        return has_cause and (not self.fields or error.field in self.fields) and bool(re.fullmatch(self.paths, path))
+
+
+_INTERNAL = (
+    _Rejection(MISSING_PREREQUISITE, r".+/(?:creds|static-creds|static-roles|reset|rotate-root)/[^/]+"),
+    _Rejection(MISSING_PREREQUISITE, r".+/(?:rotate-root|static-role/.+|config/acme)"),
+    _Rejection(MISSING_PREREQUISITE, r".+/(?:(?:backup|byok-export)/.+|keys/[^/]+/import_version)"),
+    _Rejection(
+        MISSING_PREREQUISITE,
+        r".+/(?:cert/(?:delta-)?crl|issuer/[^/]+/(?:revoke|sign-intermediate)|root/sign-intermediate"
+        r"|sign-verbatim(?:/[^/]+)?|(?:issue|sign)/[^/]+)",
+        ("issuer_ref",),
+    ),
+    _Rejection(MISSING_PREREQUISITE, r".+/key/[^/]+", ("key_ref",)),
+    _Rejection(MISSING_PREREQUISITE, r"(?:.+/)?sys/plugins/reload/backend"),
+    _Rejection(MISSING_PARAMETER, r"(?:.+/)?auth/.+/login", ("role_id", "token")),
+    _Rejection(MISSING_PARAMETER, r"(?:.+/)?sys/capabilities", ("token",)),
+    _Rejection(MISSING_PARAMETER, r".+/config", ("tenant_id", "binddn")),
+    _Rejection(MISSING_PARAMETER, r".+/role/[^/]+", ("creation_ldif",)),
+    _Rejection(MISSING_PARAMETER, r"(?:.+/)?(?:cubbyhole/.+|sys/decode-token)"),
+    _Rejection(UNDECODABLE, r"(?:.+/)?(?:auth/.+/roletag-(?:black|deny)list/.+|sys/decode-token)"),
+    _Rejection(NULL_PARAMETER, r".+/issue/[^/]+", ("key_type",)),
+    _Rejection(InvalidArgument, r".+/static-roles/[^/]+", ("credential_type",)),
     # The transit engine.
-    r".+/keys/[^/]+": r"key_size is missing|a key of type \S+ does not support key derivation",
-    r".+/keys/[^/]+/import": "send the wrapped key|ciphertext (?:must be base64|cannot be decrypted)|public_key must",
-    r".+/(?:keys|encrypt)/[^/]+": "managed keys are not supported",
-    r".+/keys/[^/]+/import_version": "encryption key not found",
-    r".+/(?:encrypt|decrypt|rewrap|sign)/.+": "batch_input must be a list",
-    r".+/encrypt/[^/]+": r"an rsa-\d+ key encrypts at most|associated_data must be base64",
-    r".+/(?:decrypt|rewrap)/[^/]+": "cipher: message authentication failed: the RSA ciphertext",
-    r".+/datakey/.+": "nonce is not supported",
-    r".+/sign/.+": "key_version (?:is greater|is less|must be 0)|with prehashed, input must|salt_length is too long",
-    r".+/(?:sign|verify)/.+": "missing 'context' for key derivation|signature_algorithm must be one of",
-    r".+/export/.+": r"a key of type \S+ has no public-key|a requested version has no certificate chain",
-    r".+/byok-export/.+": "the destination must be an RSA key|no key with this name exists",
-    r".+/backup/[^/]+": "this key cannot be backed up",
-    r".+/restore(?:/[^/]+)?": "backup cannot be parsed|a key with this name already exists",
-}
-"""By path, the beginnings of the messages of the rejections that are internal errors."""
+    _Rejection(AlreadyExists, r".+/(?:keys/[^/]+/import|restore(?:/[^/]+)?)", ("name",)),
+    _Rejection(MISSING_PARAMETER, r".+/keys/[^/]+(?:/import)?", ("key_size", "ciphertext")),
+    _Rejection(MISSING_PARAMETER, r".+/(?:sign|verify)/.+", ("context",)),
+    _Rejection(UNDECODABLE, r".+/keys/[^/]+/import", ("ciphertext", "public_key")),
+    _Rejection(UNDECODABLE, r".+/(?:encrypt|decrypt|rewrap|sign)/.+", ("batch_input",)),
+    _Rejection(UNDECODABLE, r".+/encrypt/[^/]+", ("associated_data",)),
+    _Rejection(UNDECODABLE, r".+/restore(?:/[^/]+)?", ("backup",)),
+    _Rejection(UNSUITABLE_KEY, r".+/(?:(?:keys|encrypt|decrypt|rewrap|backup)/[^/]+|keys/[^/]+/import_version)"),
+    _Rejection(UNSUITABLE_KEY, r".+/(?:sign|byok-export|export/(?:public-key|certificate-chain))/.+"),
+    _Rejection(InvalidArgument, r".+/keys/[^/]+", ("derived",)),
+    _Rejection(InvalidArgument, r".+/datakey/.+", ("nonce",)),
+    _Rejection(InvalidArgument, r".+/sign/.+", ("key_version",)),
+    _Rejection(InvalidArgument, r".+/(?:sign|verify)/.+", ("signature_algorithm",)),
+    _Rejection(NotFound, r".+/byok-export/.+", ("source",)),
+)
+"""The rejections that are internal errors."""
 
 
 def failure_status(error: HoldfastError, path: str) -> int | None:
@@ -91,7 +108,7 @@ def failure_status(error: HoldfastError, path: str) -> int | None:
     paths = _BLAMES_REQUEST.get(error.details.get(FAILED_IN, ""))
     if paths and isinstance(error, Unavailable) and re.fullmatch(paths, path):
         return 400
-    if _TOKEN_ACTIONS.fullmatch(path) and error.message.startswith("token must not be null"):
+    if _has_kind(error, NULL_PARAMETER) and error.field == "token" and _TOKEN_ACTIONS.fullmatch(path):
         return 403
     return 500 if _is_internal(error, path) else None
 
@@ -102,8 +119,12 @@ def _is_internal(error: HoldfastError, path: str) -> bool:
         return mount_type in _USES_BACKEND and bool(re.fullmatch(_USES_BACKEND[mount_type], path))
     if error.details.get("kind") == "unverifiable":  # an EC2 login
         return True
-    if mount_type in _NEEDS_CONFIGURATION and error.message.startswith("the auth method is not configured"):
+    if mount_type in _NEEDS_CONFIGURATION and _has_kind(error, MISSING_PREREQUISITE) and "auth/" in path:
         return True
-    return isinstance(error, AlreadyExists | FailedPrecondition | InvalidArgument | NotFound) and any(
-        re.match(beginning, error.message) and re.fullmatch(paths, path) for paths, beginning in _REJECTIONS.items()
-    )
+    if mount_type == "ldap" and _has_kind(error, MISSING_PARAMETER) and error.field == "password":
+        return True
+    return any(rejection.matches(error, path) for rejection in _INTERNAL)
+
+
+def _has_kind(error: HoldfastError, kind: Mapping[str, str]) -> bool:
+    return kind.items() <= error.details.items()

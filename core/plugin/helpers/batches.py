@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from holdfast.core.plugin import Field, Integer, Response, Text
+from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.fields import parse, schema_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -43,7 +44,7 @@ class Batch(Field):
 
     def read(self, value: Any, name: str) -> Any:
         if not isinstance(value, list | tuple) or not all(isinstance(item, dict) for item in value):
-            raise InvalidArgument(f"{name} must be a list of objects", field=name)
+            raise InvalidArgument(f"{name} must be a list of objects", field=name, details=UNDECODABLE)
         if not 0 < len(value) <= ITEMS_MAX:
             raise InvalidArgument(f"{name} must contain 1 to {ITEMS_MAX} objects: send several requests", field=name)
         return value

@@ -22,6 +22,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import Networks
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.presentation import EDITS_ONLY, NO_FORM, Reference
@@ -205,7 +206,7 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
             raise InvalidArgument("allowed_issuers names an issuer that does not exist", field="allowed_issuers")
     if changed.enabled:
         if missing := _missing_url_warnings(changed, (await records.load_settings(view)).path):
-            raise InvalidArgument(missing[0], field="enabled")
+            raise InvalidArgument(missing[0], field="enabled", details=MISSING_PREREQUISITE)
         await nonces.ensure_hmac_key(ctx, view)
     records.save(view, "acme/config", changed)
     return await read_config(ctx, view)

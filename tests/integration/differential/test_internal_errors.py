@@ -53,6 +53,7 @@ def test_internal_errors(servers: Servers) -> None:
         token = api.post("auth/token/create", policies=["lookup"], ttl="1h")["auth.client_token"]
         api.request("POST", "auth/token/lookup", {}, token=token)
         api.post("identity/oidc/introspect")
+        api.reject("pki/config/acme", enabled=True)
         api.reject("ldap/config", bindpass="a")
         api.reject("ldap/role/app", deletion_ldif="a")
         api.post("database/roles/orphan", db_name="absent", creation_statements="SELECT 1")

@@ -19,6 +19,7 @@ import structlog
 
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.plugin.side_effects import (
@@ -92,7 +93,10 @@ class KeyRotation(Generic[C]):
     async def _rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         config, retired = await find(view, self.path, self.kind), await find(view, _PATH, _Retired)
         if config is None or not self.key_id(config):
-            raise FailedPrecondition(f"the auth method has no key to rotate: write its credentials to {self.path}")
+            raise FailedPrecondition(
+                f"the auth method has no key to rotate: write its credentials to {self.path}",
+                details=MISSING_PREREQUISITE,
+            )
         if retired is not None and retired.successor == self.key_id(config):
             raise FailedPrecondition(
                 "the previous key has not been deleted yet: retry in two minutes, or look for root_rotation_failed in"

@@ -8,6 +8,7 @@ from holdfast.common import json_codec
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.pipeline.failures import FAILED_IN
 from holdfast.core.pipeline.write_path import LOGIN_METHOD
+from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
 from holdfast.core.request import Operation, RawBody, Response
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault.differences import explain_unsupported
@@ -176,10 +177,11 @@ def test_error_messages_contain_vault_phrases(error, path, status, phrase) -> No
         (Unavailable("x", details={FAILED_IN: "gcp"}), "auth/gcp/login", (503, 400)),
         (Unavailable("x", details={FAILED_IN: "gcp"}), "gcp/config/rotate-root", (503, 500)),
         (Unavailable("x"), "aws/creds/app", (503, 503)),
-        (FailedPrecondition("queue is empty: x"), "ldap/static-role/team/app", (400, 500)),
-        (FailedPrecondition("not an allowed role: x"), "team/db/creds/app", (400, 500)),
-        (InvalidArgument("the data is empty: x"), "cubbyhole/a", (400, 500)),
-        (InvalidArgument("the data is empty: x"), "kv/a", (400, 400)),
+        (FailedPrecondition("x", details=MISSING_PREREQUISITE), "ldap/static-role/team/app", (400, 500)),
+        (FailedPrecondition("x", details=MISSING_PREREQUISITE), "team/db/creds/app", (400, 500)),
+        (FailedPrecondition("not an allowed role: x"), "team/db/creds/app", (400, 400)),
+        (InvalidArgument("x", details=MISSING_PARAMETER), "cubbyhole/a", (400, 500)),
+        (InvalidArgument("x", details=MISSING_PARAMETER), "kv/a", (400, 400)),
     ],
 )
 def test_only_vault_mode_reports_internal_errors_as_vault_does(error, path, statuses) -> None:

@@ -1,0 +1,20 @@
+"""The kinds of rejection within an error class, as the `details` of an error. Vault mode selects statuses by them.
+
+They are not subclasses, because a released client would not recognize a new class on the wire.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+MISSING_PARAMETER: Mapping[str, str] = {"kind": "missing_parameter"}
+NULL_PARAMETER: Mapping[str, str] = {"kind": "null_parameter"}
+
+UNDECODABLE: Mapping[str, str] = {"kind": "malformed"}
+"""A parameter cannot be decoded."""
+
+MISSING_PREREQUISITE: Mapping[str, str] = {"kind": "missing_prerequisite"}
+"""A configuration or an object that the request depends on does not exist."""
+
+UNSUITABLE_KEY: Mapping[str, str] = {"kind": "unsuitable_key"}
+"""The type or the settings of a key do not allow the operation with these parameters."""
