@@ -336,7 +336,12 @@ def _check_role(role: Role) -> Sequence[str]:
     return warnings
 
 
-_ROLES = Roles(Role, {}, _check_role, resets=["bound_service_account_namespace_selector"])
+class _KubernetesRoles(Roles[Role]):
+    def warns_in_vault(self, record: Role) -> bool:
+        return not record.audience
+
+
+_ROLES = _KubernetesRoles(Role, {}, _check_role, resets=["bound_service_account_namespace_selector"])
 
 _SETTINGS = Settings(
     Config,

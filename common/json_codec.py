@@ -21,6 +21,9 @@ from holdfast.proto.errors import InvalidArgument
 DATA_BYTES_MAX = 1024 * 1024
 """The size limit of a secret's or request's data, as JSON."""
 
+BATCH_BYTES_MAX = 2 * DATA_BYTES_MAX
+"""The size limit of the data of a request with `batch_input`, which is not stored."""
+
 DEPTH_MAX = 100
 """The nesting limit of objects and arrays, because parsers recurse."""
 
@@ -73,15 +76,17 @@ def encode(value: object, *, field: str, bytes_max: int = DATA_BYTES_MAX, depth_
     return encoded
 
 
-def parse_object(data: bytes, *, field: str = "data", empty_ok: bool = False) -> dict[str, Any]:
-    """Parse a JSON object of at most 1 MiB and 100 levels from UTF-8 bytes.
+def parse_object(
+    data: bytes, *, field: str = "data", empty_ok: bool = False, bytes_max: int = DATA_BYTES_MAX
+) -> dict[str, Any]:
+    """Parse a JSON object of at most 100 levels from UTF-8 bytes.
 
     empty_ok: whether empty input means an empty object. Raises InvalidArgument for `field`, without quoting the data.
     """
     if not data and empty_ok:
         return {}
-    if len(data) > DATA_BYTES_MAX:
-        raise InvalidArgument(f"{field} has {len(data)} bytes; at most {DATA_BYTES_MAX} are allowed", field=field)
+    if len(data) > bytes_max:
+        raise InvalidArgument(f"{field} has {len(data)} bytes; at most {bytes_max} are allowed", field=field)
     if data.count(b"[") + data.count(b"{") > DEPTH_MAX and _depth(data) > DEPTH_MAX:
         raise InvalidArgument(f"{field} is nested more than {DEPTH_MAX} levels deep", field=field)
     try:

@@ -79,7 +79,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     remote_address: the client's address, for the audit log and CIDR bindings.
     wrap_ttl_s: the response-wrapping TTL in seconds; 0 for no wrapping.
     needs: the API that the matched path must declare in `PathSpec.serves`. Set by gateways whose messages target one
-        engine type; empty for generic requests.
+        engine type; empty for generic requests. On Vault's API, one of `mounts/read_forms.py`.
     mfa: MFA credentials, each `METHOD:CODE`.
     lenient: the request came through Vault's HTTP API. Implies `ignore_unknown`, and selects that API's defaults.
     ignore_unknown: ignore undeclared parameters with a warning instead of rejecting them.

@@ -168,7 +168,11 @@ class Records(ABC, Generic[T]):
         await require_levels(view, record)
         warnings = (*warnings, *insecure.accept(self.grant_risks(record)))
         self.put(view, name, record)
-        return Response(warnings=warnings)
+        return Response(warnings=warnings, status=200 if ctx.like_vault and self.warns_in_vault(record) else 0)
+
+    def warns_in_vault(self, record: T) -> bool:  # noqa: ARG002
+        """Return whether Vault answers the write of a record with a warning, and so with status 200."""
+        return False
 
     async def _delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         if (record := await self.load(view, self.named(ctx))) is not None:

@@ -59,6 +59,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("system CAs", _DEPLOYMENT),
         Change("rotators", checks.rotators, "After the upgrade, request the rotation of secrets with a key again."),
         Change("changing a secret's key", _CLIENTS),
+        Change("HTTP in Vault mode", _CLIENTS),
         Change("Azure updates", _CLIENTS),
     ),
     "0.3.0": (

@@ -9,7 +9,8 @@ from typing import Any
 
 from holdfast.core.dry_run.admission import CallsExternal, DryRunAdmission, DryRunPolicy, Trial
 from holdfast.core.dry_run.callers import find_callers, with_alias_metadata
-from holdfast.core.dry_run.messages import Outcome, Result, has_unknown
+from holdfast.core.dry_run.messages import HEAD_OPERATION, Outcome, Result, has_unknown
+from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.mounts.vault_parameters import Rejected, classify
@@ -178,7 +179,9 @@ class Decider:
 
 def _to_request(question: Mapping[str, Any]) -> Request:
     """Return the request that Vault's HTTP API would pass to the core."""
-    operation, address = Operation(question["operation"]), question["address"]
+    is_head = question["operation"] == HEAD_OPERATION
+    operation = Operation.READ if is_head else Operation(question["operation"])
+    address = question["address"]
     has_token = question["accessor"] or question["policies"] is not None
     return Request(
         operation=Operation.UPDATE if operation is Operation.CREATE else operation,
@@ -188,6 +191,7 @@ def _to_request(question: Mapping[str, Any]) -> Request:
         token="assumed" if has_token else "",
         remote_address=address and (f"[{address}]:0" if ":" in address else f"{address}:0"),
         wrap_ttl_s=question["wrap_ttl_s"],
+        needs=read_forms.form_of(question["path"], is_head=is_head) if operation is Operation.READ else "",
         lenient=True,
     )
 
@@ -215,6 +219,8 @@ def _classify(call: Call, trial: Trial, error: HoldfastError) -> tuple[Outcome, 
         return Outcome.DENIED, "other"
     if isinstance(trial.match, HoldfastError):
         return Outcome.UNSUPPORTED, "path"
+    if isinstance(error, NotFound) and trial.match and read_forms.names_folder(call.request.needs, trial.match):
+        return Outcome.ALLOWED, ""  # like the read of a missing secret
     if not isinstance(error, InvalidArgument) or trial.match is None:
         return Outcome.UNSUPPORTED, "operation"
     name = error.field or ""

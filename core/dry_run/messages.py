@@ -15,12 +15,17 @@ from holdfast.core.plugin.presentation import ENTITY_ID, POLICY
 UNKNOWN = HASH_PREFIX
 """Stands for a string that is not known, because an audit log has only its hash."""
 
+HEAD_OPERATION = "header"
+"""The operation of a HEAD request in Vault's audit log."""
+
 _TEXT_BYTES_MAX = 16 * 1024
 _POLICIES_MAX = 4096
 
 QUESTION: Mapping[str, Field] = {
     "operation": Text(
-        'Operation. "create" assumes that the object does not exist.', required=True, choices=tuple(Operation)
+        'Operation. "create" assumes that the object does not exist.',
+        required=True,
+        choices=(*Operation, HEAD_OPERATION),
     ),
     "path": Text("Path in the namespace.", bytes_max=_TEXT_BYTES_MAX),
     "namespace": Text("Namespace of the request.", bytes_max=_TEXT_BYTES_MAX),

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, NOT_IN_MOUNT, Kind, Mount, MountTable
@@ -192,7 +193,10 @@ class Router:
 
     def resolve(self, found: MatchedPath, request: Request, *, vault_mode: bool = False) -> Route:
         """Select the operation of a matched path and parse its parameters. Raises the same errors as `route`."""
-        if request.needs and request.needs != found.spec.serves:
+        if request.needs in read_forms.FORMS:
+            if vault_mode:
+                read_forms.check(request.needs, found)
+        elif request.needs and request.needs != found.spec.serves:
             raise FailedPrecondition(
                 f"this call is for {request.needs}, which the mount does not provide: use the generic API"
                 " instead (LogicalService, `client.logical`, `holdfast read`, `holdfast write`). To upgrade a"

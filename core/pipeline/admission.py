@@ -23,6 +23,7 @@ from holdfast.core.drill import check_not_drill
 from holdfast.core.identity import with_identity
 from holdfast.core.imports.access import check_import_operation, check_importer
 from holdfast.core.imports.state import Phase, import_state
+from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.moved_keys import follow_moves
 from holdfast.core.mounts.router import MatchedPath, Route, Router
 from holdfast.core.mounts.scope import Scope
@@ -35,6 +36,7 @@ from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Targ
 from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.delegation import CallerDelegate
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
+from holdfast.core.pipeline.failures import attribute_to_route
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.batch_reads import BatchHandler
 from holdfast.core.plugin.contract import Action
@@ -259,7 +261,8 @@ class Admission:
             admitted, operation = await self._resolve(target, token)
         except Fatal:
             raise
-        except HoldfastError:
+        except HoldfastError as error:
+            attribute_to_route(error, target)
             if not (token is tokens.NOBODY or await self._needs_no_grant(target, token)):
                 access = await self._access_of_invalid(target, token)
                 call.trail.note_grant(access.operation)
@@ -439,7 +442,11 @@ class Admission:
         In Vault mode that is the access of a valid request, so a write may need "create" instead of "update".
         """
         found, request, operation, sudo = target.match, target.call.request, target.call.request.operation, False
+        if target.vault_mode and request.needs == read_forms.HEAD and tokens.ROOT_POLICY not in token.policies:
+            raise PermissionDenied("permission denied: no capability allows a HEAD request: use GET")
         if target.vault_mode and isinstance(found, MatchedPath) and (spec := operation_spec(found, operation)):
+            if read_forms.names_folder(request.needs, found):
+                return self._access(target, token, operation, f"{target.namespace_path.path}/")
             route, sudo = found.route(spec, {}), found.spec.sudo
             if not found.spec.own:
                 context = self.context_of(RoutedRequest(request, target, route, token))

@@ -47,6 +47,8 @@ from holdfast.storage.transaction import Transaction
 REF_BYTES = 18
 """The number of random bytes in a lease id."""
 
+IGNORED_PARAMETERS = "Endpoint ignored these unrecognized parameters:"
+
 OnAcmeOrder = Callable[[Sequence[tuple[str, str]], str, str, datetime], None]
 """Receives the identifiers of a finalized ACME order, the namespace ID, the mount's accessor and the time."""
 
@@ -115,7 +117,7 @@ def add_lenient_fields(call: Call, response: Response) -> Response:
 
 def ignored_parameters_warning(names: tuple[str, ...]) -> tuple[str, ...]:
     """Return Vault's warning about ignored parameters, or nothing if there are none."""
-    return (f"Endpoint ignored these unrecognized parameters: [{' '.join(sorted(names))}]",) if names else ()
+    return (f"{IGNORED_PARAMETERS} [{' '.join(sorted(names))}]",) if names else ()
 
 
 @dataclass(eq=False, repr=False)

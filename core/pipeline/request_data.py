@@ -30,10 +30,11 @@ def is_prepared(request: Request) -> bool:
 def check(request: Request) -> None:
     """Raise InvalidArgument for data that is not JSON, or is too large or too deep."""
     if request.data and not is_prepared(request):
+        bytes_max = json_codec.BATCH_BYTES_MAX if "batch_input" in request.data else json_codec.DATA_BYTES_MAX
         json_codec.encode(
             request.data,
             field="data",
-            bytes_max=json_codec.DATA_BYTES_MAX + _ENVELOPE_BYTES,
+            bytes_max=bytes_max + _ENVELOPE_BYTES,
             depth_max=json_codec.DEPTH_MAX + _ENVELOPE_DEPTH,
         )
 

@@ -18,6 +18,7 @@ import msgspec
 from holdfast.common import json_codec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
+from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
@@ -175,7 +176,7 @@ async def defer(
             "this request requires approval, so the requester must be identifiable: use a service token that"
             " has an entity, from a login"
         )
-    if request.needs:
+    if request.needs not in ("", *read_forms.FORMS):
         raise FailedPrecondition(
             "this request requires approval, which this call does not support: send it by path, for example"
             " with `holdfast read`, and unwrap the response once it is approved",
@@ -186,7 +187,7 @@ async def defer(
         path=request.path,
         within=request.namespace,
         data=json_codec.dumps(request.data).encode(errors="surrogatepass"),
-        needs=request.needs,
+        needs="",
         lenient=request.lenient,
         ignore_unknown=request.ignore_unknown,
         token=token.hash,

@@ -149,6 +149,26 @@ CHANGES: Sequence[Change] = (
         "It is redirected to `secret/data/app`.",
     ),
     Change(
+        "HEAD requests",
+        "They are authorized and served as reads.",
+        "On a path that needs a token, they get status 403, or 405 with a root token.",
+    ),
+    Change(
+        "trailing slash",
+        "A read of `secret/data/app/` is a read of `secret/data/app`.",
+        "In KV and the cubbyhole it names a folder: the rule `secret/data/app/*` applies, and the status is 404.",
+    ),
+    Change(
+        "invalid UTF-8",
+        "A JSON body with such a byte is rejected.",
+        "Each such byte becomes U+FFFD, so a value in Latin-1 loses its accented letters.",
+    ),
+    Change(
+        "warnings about settings",
+        "A write to an auth method, or to a cloud, directory or SSH engine, returns them with status 200.",
+        "The status is 204. They are in the header `X-Holdfast-Warnings`, and `diagnose` reports insecure settings.",
+    ),
+    Change(
         "quota settings",
         "A write to `sys/quotas/config` keeps the settings that it omits.",
         "On Vault's API it resets them; a quota keeps an omitted role, and the path of a mount gets a final `/`.",

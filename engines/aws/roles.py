@@ -77,7 +77,9 @@ class Roles(Folder[Role]):
         warnings = insecure.accept(role_risks(role))
         self.save(ctx, view, role)
         legacy_warnings = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)
-        return Response(warnings=warnings + (legacy_warnings if legacy else ()))
+        if legacy:  # Vault warns too
+            return Response(warnings=warnings + legacy_warnings, status=200 if ctx.like_vault else 0)
+        return Response(warnings=warnings)
 
 
 def role_risks(role: Role) -> list[insecure.Risk]:

@@ -205,7 +205,8 @@ async def issuer_from_path(ctx: HandlerContext, view: StorageView) -> tuple[str,
 
 def _not_found(ctx: HandlerContext, field: str, message: str) -> HoldfastError:
     """Return the error for a missing issuer or key. Terraform recreates it only after Vault's message and status."""
-    return InvalidArgument(message, field=field) if ctx.like_vault and field in ctx.fields else NotFound(message)
+    error_class = InvalidArgument if ctx.like_vault and field in ctx.fields else NotFound
+    return error_class(message, field=field)
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.error_kinds import UNSUITABLE_KEY
+from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE, UNSUITABLE_KEY
 from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import cbc_key
@@ -54,7 +54,7 @@ async def export(ctx: HandlerContext, view: StorageView) -> Response:
     if what == CHAIN and ctx.like_vault and not all(exported.values()):
         raise InvalidArgument(
             "a requested version has no certificate chain: add one at keys/<name>/set-certificate",
-            details=UNSUITABLE_KEY,
+            details=MISSING_PREREQUISITE,
         )
     return Response(data={"name": name, "type": key.kind.api_name, "keys": exported})
 

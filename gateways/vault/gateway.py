@@ -6,9 +6,13 @@ All paths go to core's router; this module knows no engine.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextvars import copy_context
 from functools import partial
 
+import msgspec
+
 from holdfast.common import json_worker
+from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
 from holdfast.core.request import URI_HEADER, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
@@ -133,7 +137,8 @@ class VaultGateway:
         if _wants_redirect(headers) and (leader := self._leader_address()) and not _is_downgrade(leader, scope):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
-            reply = partial(self._serve_large, body, partial(_parse, scope, headers, path))
+            parse = partial(copy_context().run, _parse, scope, headers, path)  # the JSON thread needs VAULT_MODE
+            reply = partial(self._serve_large, body, parse)
             return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
 
@@ -158,7 +163,9 @@ class VaultGateway:
             return health_response(adapt_fields(HEALTH_PATH, health.data or {}), parsed.data)
         reads = parsed.operation is Operation.READ
         parsed, call = with_wrapping_token(parsed, call)
-        request = request_of(call, parsed.operation, parsed.path, parsed.data, lenient=True, as_stored=reads)
+        request = request_of(
+            call, parsed.operation, parsed.path, parsed.data, needs=parsed.read_form, lenient=True, as_stored=reads
+        )
         try:
             if parsed.path in _UNCOUNTED:
                 response = await self._handle(request)
@@ -219,10 +226,20 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> 
     """Parse the request, including the credentials that some logins send in the Authorization header."""
     kind, accept = headers.get("content_type", ""), headers.get("accept", "")
     parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
+    if scope["method"] == "HEAD" or scope["raw_path"][-1:] == b"/":
+        parsed = _with_read_form(parsed, scope)
     authorization = headers.get("authorization", "")
     if authorization[:10].lower() == "negotiate " and path.endswith("/login"):
         parsed.data.setdefault("authorization", authorization)  # a Kerberos ticket
     return with_basic(parsed, authorization) if authorization[:6].lower() == "basic " else parsed
+
+
+def _with_read_form(parsed: VaultRequest, scope: Scope) -> VaultRequest:
+    """Mark a request that has the method HEAD or a trailing slash."""
+    if parsed.operation is not Operation.READ or parsed.path in _UNCOUNTED or not VAULT_MODE.get():
+        return parsed
+    form = read_forms.form_of(f"{parsed.path}/", is_head=scope["method"] == "HEAD")
+    return msgspec.structs.replace(parsed, read_form=form)
 
 
 def _entry(parsed: VaultRequest) -> Entry:

@@ -64,13 +64,14 @@ class _Rejection(NamedTuple):
 _INTERNAL = (
     _Rejection(MISSING_PREREQUISITE, r".+/(?:creds|static-creds|static-roles|reset|rotate-root)/[^/]+"),
     _Rejection(MISSING_PREREQUISITE, r".+/(?:rotate-root|static-role/.+|config/acme)"),
-    _Rejection(MISSING_PREREQUISITE, r".+/(?:(?:backup|byok-export)/.+|keys/[^/]+/import_version)"),
+    _Rejection(MISSING_PREREQUISITE, r".+/(?:(?:backup|byok-export|export)/.+|keys/[^/]+/import_version)"),
     _Rejection(
         MISSING_PREREQUISITE,
-        r".+/(?:cert/(?:delta-)?crl|issuer/[^/]+/(?:revoke|sign-intermediate)|root/sign-intermediate"
+        r".+/(?:issuer/[^/]+/(?:revoke|sign-intermediate)|root/sign-intermediate"
         r"|sign-verbatim(?:/[^/]+)?|(?:issue|sign)/[^/]+)",
         ("issuer_ref",),
     ),
+    _Rejection(NotFound, r".+/cert/(?:delta-)?crl", ("issuer",)),
     _Rejection(MISSING_PREREQUISITE, r".+/key/[^/]+", ("key_ref",)),
     _Rejection(MISSING_PREREQUISITE, r"(?:.+/)?sys/plugins/reload/backend"),
     _Rejection(MISSING_PARAMETER, r"(?:.+/)?auth/.+/login", ("role_id", "token")),
@@ -90,7 +91,7 @@ _INTERNAL = (
     _Rejection(UNDECODABLE, r".+/encrypt/[^/]+", ("associated_data",)),
     _Rejection(UNDECODABLE, r".+/restore(?:/[^/]+)?", ("backup",)),
     _Rejection(UNSUITABLE_KEY, r".+/(?:(?:keys|encrypt|decrypt|rewrap|backup)/[^/]+|keys/[^/]+/import_version)"),
-    _Rejection(UNSUITABLE_KEY, r".+/(?:sign|byok-export|export/(?:public-key|certificate-chain))/.+"),
+    _Rejection(UNSUITABLE_KEY, r".+/(?:sign|byok-export|export/public-key)/.+"),
     _Rejection(InvalidArgument, r".+/keys/[^/]+", ("derived",)),
     _Rejection(InvalidArgument, r".+/datakey/.+", ("nonce",)),
     _Rejection(InvalidArgument, r".+/sign/.+", ("key_version",)),

@@ -12,7 +12,7 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from holdfast.common.json_codec import parse_object
+from holdfast.common.json_codec import BATCH_BYTES_MAX, DATA_BYTES_MAX, parse_object
 from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import (
@@ -79,6 +79,8 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
     path: str
     data: dict[str, Any]
     help: bool = False
+    read_form: str = ""
+    """See `core/mounts/read_forms.py`."""
 
     def __repr__(self) -> str:
         return f"<VaultRequest {self.operation}>"
@@ -296,4 +298,22 @@ def _body(content_type: str, body: bytes) -> dict[str, Any]:
             return _query(text)
         except InvalidArgument:
             raise InvalidArgument("the body is neither JSON in UTF-8 nor a form", field="body") from None
-    return parse_object(b"" if text == b"null" else body, empty_ok=True)  # the Go client sends null for no parameters
+    if text == b"null":  # the Go client sends this for no parameters
+        return {}
+    bytes_max = BATCH_BYTES_MAX if b'"batch_input"' in body else DATA_BYTES_MAX
+    return parse_object(_replace_invalid_text(body) if VAULT_MODE.get() else body, empty_ok=True, bytes_max=bytes_max)
+
+
+_INVALID_BYTE = re.compile("[\udc80-\udcff]")
+_REPLACED_BYTES_MAX = 65_536
+"""Limits the time that one body can take. A body with more invalid bytes is rejected."""
+
+
+def _replace_invalid_text(body: bytes) -> bytes:
+    """Replace each byte that is not valid UTF-8 with U+FFFD, as Go's JSON decoder does."""
+    try:
+        body.decode()
+    except UnicodeDecodeError:
+        text = _INVALID_BYTE.sub("\ufffd", body.decode(errors="surrogateescape"), count=_REPLACED_BYTES_MAX)
+        return text.encode(errors="surrogateescape")
+    return body

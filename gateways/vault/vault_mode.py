@@ -5,9 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from typing import Any
+from urllib.parse import urlencode
 
 import msgspec
 
+from holdfast.core.pipeline.postprocess import IGNORED_PARAMETERS
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition
 
@@ -29,11 +31,24 @@ _KEPT_NULLS = ("feature_flags", "pgp_fingerprints")
 
 _REKEY_VERIFICATION = "sys/rekey/verify"
 
+_WRITES_WITHOUT_WARNINGS = frozenset(
+    {"approle", "aws", "azure", "cert", "gcp", "github", "jwt", "kerberos", "kubernetes", "ldap", "oidc"}
+    | {"openldap", "rabbitmq", "radius", "ssh", "userpass"}
+)
+"""The mount types whose writes have status 204 in Vault, also where Holdfast warns of a setting."""
+
+_WARNINGS_HEADER = "x-holdfast-warnings"
+_WARNINGS_CHARS_MAX = 2048
+"""Proxies limit the size of a response's headers, nginx to 4 KiB."""
+
 
 def adapt_response(response: Response, operation: Operation, path: str) -> Response:
     """Return a response as Vault would give it. Raises FailedPrecondition where Vault has no response."""
     if response.auth is not None and response.auth.get("identity_policies", ()) is None:
         return msgspec.structs.replace(response, auth=_without(response.auth, "identity_policies"))
+    if response.warnings and operation is Operation.UPDATE and _has_only_advice(response):
+        text = urlencode({"warning": response.warnings}, doseq=True, errors="replace")
+        return Response(headers=((_WARNINGS_HEADER, text[:_WARNINGS_CHARS_MAX]),))
     if response.data is None or response.mount_type not in ("", "system"):
         return response
     if (pattern := _WITHOUT_RESULT.get(operation)) and pattern.fullmatch(path) and not response.status:
@@ -45,6 +60,16 @@ def adapt_response(response: Response, operation: Operation, path: str) -> Respo
     if path == "sys/key-status" and response.data["reencryption"] is None:
         return msgspec.structs.replace(response, data=_without(response.data, "reencryption"))
     return response
+
+
+def _has_only_advice(response: Response) -> bool:
+    """Return whether a response has nothing but warnings about stored settings, which `diagnose` can repeat."""
+    return (
+        response.mount_type in _WRITES_WITHOUT_WARNINGS
+        and all(part is None for part in (response.data, response.auth, response.wrap_info, response.raw))
+        and not (response.status or response.lease_id or response.headers)
+        and not response.warnings[-1].startswith(IGNORED_PARAMETERS)
+    )
 
 
 def adapt_envelope(envelope: dict[str, Any], path: str) -> dict[str, Any]:

@@ -25,7 +25,7 @@ _WRAP_TTL_S_MAX = 2**31
 
 _OPERATIONS = {
     **{name: name for name in ("read", "list", "create", "update", "patch", "delete")},
-    "header": "read",
+    "header": "header",
     "scan": "list",
 }
 

@@ -170,7 +170,7 @@ def test_identity(servers: Servers) -> None:
 
 
 def test_auth_methods(servers: Servers) -> None:
-    with servers.compare("hvac-auth-methods", "auth-methods") as api:
+    with servers.compare("hvac-auth-methods") as api:
         for method in [
             "approle",
             "aws",

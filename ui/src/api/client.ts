@@ -204,6 +204,12 @@ async function requestWithMfa<T>(method: string, path: string, options: Options)
   return result.body as T;
 }
 
+/** Return the body of a response with status 204. In Vault mode, it may have warnings in a header. */
+function warningsOf(response: Response): JsonObject {
+  const warnings = new URLSearchParams(response.headers.get("X-Holdfast-Warnings") ?? "").getAll("warning");
+  return warnings.length ? { warnings } : {};
+}
+
 async function requestOnce<T>(method: string, path: string, options: Options): Promise<T> {
   const response = await send(method, path, options);
   if (!response.ok) {
@@ -212,7 +218,7 @@ async function requestOnce<T>(method: string, path: string, options: Options): P
     throw error;
   }
   const bytes = await response.arrayBuffer();
-  const body = response.status === 204 ? {} : parseBody(new TextDecoder().decode(bytes));
+  const body = response.status === 204 ? warningsOf(response) : parseBody(new TextDecoder().decode(bytes));
   if (!body && options.acceptsFile) return new FileBody(new Blob([bytes])) as T;
   if (!body) throw new ApiError(502, "The response is not a JSON object. Check the proxy in front of the node.", path);
   return body as T;

@@ -17,3 +17,7 @@
   fields: []
   difference: Custom headers are added to the web UI's own instead of replacing them, and only while the node is unsealed.
   reason: "Security: a custom header cannot weaken the UI's content security policy, and the setting is stored encrypted like all others."
+- requests: [POST *]
+  fields: []
+  difference: A write with an unknown parameter returns 200 with a warning instead of 204.
+  reason: "Security: the parameter may be a misspelled restriction, and nothing is stored from which `diagnose` could report it."

@@ -8,6 +8,7 @@ from typing import Any
 
 import pysequoia
 import pytest
+import requests
 from support.modes import SETTING
 from support.running import Running, eventually, own_cluster
 from support.vault_snapshots import Api
@@ -109,6 +110,65 @@ def test_path_with_an_empty_segment(api: Api, vault_mode: bool) -> None:
     api.write("secret/data/app", data={"a": "b"})
     response = api.request("GET", "secret/data//app")
     assert [step.status_code for step in (*response.history, response)] == ([307, 200] if vault_mode else [400])
+
+
+def create_reader(api: Api, pattern: str) -> str:
+    """Return a token that can read the paths of one rule."""
+    name = f"reader-{next(NUMBERS)}"
+    api.write(f"sys/policies/acl/{name}", policy=f'path "{pattern}" {{ capabilities = ["read"] }}')
+    return api.request("POST", "auth/token/create", {"policies": [name]}).json()["auth"]["client_token"]
+
+
+@pytest.mark.mode_difference("HEAD requests")
+def test_head_request_after_a_cached_read(api: Api, vault_mode: bool) -> None:
+    api.write("secret/data/app", data={"a": "b"})
+    token = create_reader(api, "secret/data/*")
+    statuses = [api.request(method, "secret/data/app", token=token).status_code for method in ("GET", "GET", "HEAD")]
+    assert statuses == [200, 200, 403 if vault_mode else 200]
+    assert status(api, "HEAD", "secret/data/app") == (405 if vault_mode else 200)
+    assert status(api, "HEAD", "sys/health") == 200
+
+
+@pytest.mark.mode_difference("trailing slash")
+def test_read_with_a_trailing_slash_after_a_cached_read(api: Api, vault_mode: bool) -> None:
+    for path in ("secret/data/app", f"{enable(api, 'kv')}/app", "cubbyhole/app"):
+        api.write(path, data={"a": "b"})
+        statuses = [status(api, "GET", path + end) for end in ("", "", "/", "/?version=1")]
+        assert statuses == [200, 200, *[404 if vault_mode else 200] * 2]
+    tokens = [create_reader(api, pattern) for pattern in ("secret/data/app/*", "secret/data/app")]
+    statuses = [api.request("GET", "secret/data/app/", token=token).status_code for token in tokens]
+    assert statuses == ([404, 403] if vault_mode else [403, 200])
+    assert status(api, "GET", "secret/metadata/app/") == 200
+
+
+@pytest.mark.mode_difference("invalid UTF-8")
+@pytest.mark.parametrize("values", [1, 5000], ids=["small", "parsed in a thread"])
+def test_body_with_invalid_bytes(api: Api, running: Running, vault_mode: bool, values: int) -> None:
+    body = b'{"a": "caf\xe9 \xe2\x82", "b": [%b0]}' % (b"0," * values)
+    options = {"headers": {"X-Vault-Token": api.token}, "verify": str(running.cluster.ca_file)}
+    response = requests.post(f"{api.url}/v1/cubbyhole/latin", body, timeout=60, **options)
+    assert response.status_code == (204 if vault_mode else 400)
+    assert not vault_mode or api.read("cubbyhole/latin")["a"] == "caf\ufffd \ufffd\ufffd"
+
+
+@pytest.mark.mode_difference("warnings about settings")
+def test_write_of_an_insecure_setting(api: Api, vault_mode: bool) -> None:
+    path = f"{enable(api, 'auth/ldap')}/config"
+    config = {"url": "ldaps://127.0.0.1:1", "userdn": "dc=example", "insecure_tls": True}
+    response = api.request("POST", path, config)
+    assert response.status_code == (204 if vault_mode else 200)
+    assert "insecure_tls" in (response.headers["X-Holdfast-Warnings"] if vault_mode else response.text)
+    assert path in str(api.read("sys/diagnostics"))
+    assert status(api, "POST", path, **config, misspelled="a") == 200
+
+
+def test_batch_may_be_larger_than_a_secret(api: Api) -> None:
+    mount = enable(api, "transit")
+    rows = [{"plaintext": "YWJj" * 133}] * 3300
+    encrypted = api.write(f"{mount}/encrypt/new", batch_input=rows)["data"]["batch_results"]
+    decrypted = api.write(f"{mount}/decrypt/new", batch_input=[{"ciphertext": row["ciphertext"]} for row in encrypted])
+    assert [{"plaintext": row["plaintext"]} for row in decrypted["data"]["batch_results"]] == rows
+    assert status(api, "POST", "cubbyhole/large", batch_input=rows) == 400
 
 
 @pytest.mark.mode_difference("loggers")
