@@ -251,6 +251,8 @@ def _to_parameters(url: str) -> dict[str, Any]:
 
     def extract_setting(option: re.Match[str]) -> str:
         name, value = option.groups()
+        if name == "database":  # the name of dbname in Vault's driver
+            return option[0].replace(name, "dbname", 1)
         if name in _LIBPQ_OPTIONS or name.startswith("ssl"):  # a misspelled TLS option must not reach the server
             return option[0]
         if name not in _GO_DRIVER_OPTIONS:

@@ -201,6 +201,8 @@ async def test_the_url_accepts_a_timeout_and_server_settings(server: Postgres) -
     for url in (
         f"{server.url}&connect_timeout=5&search_path=a,%20public&statement_cache_capacity=0",
         f"{keywords} search_path='a, public' connect_timeout=5",
+        f"{keywords.replace('dbname', 'database')} search_path='a, public'",
+        f"{server.url}&database=postgres&search_path=a,%20public",
     ):
         await configure(rig, connection_url=url)
         await issue(rig, creation_statements="INSERT INTO things VALUES (current_setting('search_path'))")
