@@ -8,16 +8,15 @@ from datetime import datetime
 from typing import Annotated, Any
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import NameOID
 
+from holdfast.auth.cert.chains import CHAIN_MAX, UNREADABLE, has_signed, is_authority, verify_chain
 from holdfast.auth.cert.revocation import SERVERS_MAX
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
+from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
@@ -29,8 +28,6 @@ NAME_BYTES_MAX = 512
 """The length limit of the name that becomes the entity alias."""
 
 _PEM_BYTES_MAX = 64 * 1024
-_CHAIN_MAX = 16
-_DEPTH_MAX = 8
 _BLOCK = re.compile("-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----[^-]+-----END (?:TRUSTED |X509 )?CERTIFICATE-----")
 _STRINGS = frozenset((0x0C, 0x12, 0x13, 0x14, 0x16, 0x1B))
 """The ASN.1 tags of UTF8String, NumericString, PrintableString, T61String, IA5String and GeneralString."""
@@ -45,13 +42,6 @@ _FORMS = {
     "allowed_metadata_extensions": (_OID, "of a dotted OID"),
 }
 """For each role parameter, the regular expression and the description of the entries that can match."""
-
-_UNREADABLE = (ValueError, x509.DuplicateExtension, x509.InvalidVersion, x509.UnsupportedGeneralNameType)
-
-_OF_LEAVES = (x509.KeyUsage, x509.ExtendedKeyUsage, x509.BasicConstraints, x509.SubjectAlternativeName)
-"""The extensions that may be critical in a client's certificate."""
-
-_CLIENT = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 
 
 def _names(help_: str) -> Texts:
@@ -90,7 +80,9 @@ class Role(AnyRole, frozen=True, kw_only=True):
         Texts("OIDs of the extensions to copy into token metadata.", distinct=False),
         NULL_UNTIL_WRITTEN,
     ] = ()
-    display_name: Annotated[str, Text("Display name of the role's tokens. Defaults to the role's name.")] = ""
+    display_name: Annotated[
+        str, Text("Display name of the role's tokens. Defaults to the role's name.", bytes_max=DISPLAY_NAME_BYTES_MAX)
+    ] = ""
     ocsp_enabled: Annotated[bool, Boolean("Check the certificate's revocation status with OCSP at each login.")] = False
     ocsp_servers_override: Annotated[
         tuple[str, ...],
@@ -146,7 +138,7 @@ class ClientCertificate:
             )
             self.key_id = getattr(self.extension(x509.SubjectKeyIdentifier), "digest", b"")
             self.authority_key_id = getattr(self.extension(x509.AuthorityKeyIdentifier), "key_identifier", None) or b""
-        except _UNREADABLE:
+        except UNREADABLE:
             raise LoginRejected("the certificate is malformed") from None
 
     def extension(self, kind: type[Any]) -> Any:
@@ -177,19 +169,11 @@ def read(pem: str, field: str) -> list[x509.Certificate]:
     """Parse one or more PEM certificates. Raises InvalidArgument."""
     try:
         certificates = [x509.load_pem_x509_certificate(block.encode()) for block in _BLOCK.findall(pem)]
-    except _UNREADABLE:
+    except UNREADABLE:
         certificates = []
     if not certificates:
         raise InvalidArgument(f"{field} contains no PEM-encoded certificate", field=field)
     return certificates
-
-
-def is_authority(certificate: x509.Certificate) -> bool:
-    """Return whether a certificate is a CA certificate."""
-    try:
-        return bool(certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca)
-    except (x509.ExtensionNotFound, *_UNREADABLE):
-        return False
 
 
 def pem_of(certificate: x509.Certificate) -> str:
@@ -205,16 +189,17 @@ def chain_to(
     ended = not own.not_valid_before_utc <= now <= own.not_valid_after_utc
     try:
         if is_authority(trusted[0]):
-            return _verify_chain(trusted, presented, now)
-        above = [candidate for candidate in (*trusted[1:], *presented.others) if _has_signed(candidate, own)]
+            return verify_chain(own, presented.others, trusted, now)
+        above = [candidate for candidate in (*trusted[1:], *presented.others) if has_signed(candidate, own)]
     except verification.VerificationError:
         why = (
             "the certificate has expired or is not valid yet"
             if ended
-            else "the certificate does not chain to a CA of the role, or is not valid for client authentication"
+            else "the certificate does not chain to a CA of the role, is outside a CA's constraints, or is not"
+            " valid for client authentication"
         )
         raise LoginRejected(why) from None
-    except _UNREADABLE:
+    except UNREADABLE:
         raise LoginRejected("a certificate in the chain is malformed") from None
     if own != trusted[0]:  # the role pins one certificate
         raise LoginRejected("the certificate is not the role's certificate")
@@ -226,112 +211,15 @@ def chain_to(
 def complete_chain(chain: Sequence[x509.Certificate], known: Sequence[x509.Certificate]) -> list[x509.Certificate]:
     """Extend a chain above its trust anchor with the known CAs that signed it: any of them may have revoked it."""
     complete = list(chain)
-    while len(complete) < _CHAIN_MAX:
+    while len(complete) < CHAIN_MAX:
         issuer = next(
-            (candidate for candidate in known if candidate not in complete and _has_signed(candidate, complete[-1])),
+            (candidate for candidate in known if candidate not in complete and has_signed(candidate, complete[-1])),
             None,
         )
         if issuer is None:
             break
         complete.append(issuer)
     return complete
-
-
-def _has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
-    try:
-        certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, TypeError, *_UNREADABLE):
-        return False
-    return True
-
-
-def _verify_chain(
-    trusted: Sequence[x509.Certificate], presented: ClientCertificate, now: datetime
-) -> Sequence[x509.Certificate]:
-    issuers = {certificate.issuer.public_bytes() for certificate in (presented.certificate, *presented.others)}
-    if not any(
-        certificate.subject.public_bytes() in issuers for certificate in trusted
-    ):  # avoids needless signature checks
-        raise LoginRejected("the certificate does not chain to a CA of the role")
-    if presented.certificate.version is x509.Version.v1:
-        return _verify_version_1(trusted, presented.certificate, now)
-    if any(_is_eddsa(certificate) for certificate in (presented.certificate, *presented.others)):
-        return _verify_eddsa(trusted, presented, now)
-    policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(_DEPTH_MAX)
-    policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
-    return policy.build_client_verifier().verify(presented.certificate, presented.others).chain
-
-
-def _verify_version_1(
-    trusted: Sequence[x509.Certificate], certificate: x509.Certificate, now: datetime
-) -> Sequence[x509.Certificate]:
-    """Verify an X.509 version 1 certificate, which cryptography's verifier rejects. A CA of the role must have signed
-    it directly."""
-    if len(certificate.extensions) or not certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc:
-        raise verification.VerificationError
-    for authority in trusted:
-        if _has_issued(authority, certificate, now):
-            return certificate, authority
-    raise verification.VerificationError
-
-
-def _verify_eddsa(
-    trusted: Sequence[x509.Certificate], presented: ClientCertificate, now: datetime
-) -> Sequence[x509.Certificate]:
-    """Verify a chain with Ed25519 signatures, which cryptography's verifier rejects."""
-    chain, usages = [presented.certificate], presented.extension(x509.ExtendedKeyUsage)
-    if (
-        not chain[0].not_valid_before_utc <= now <= chain[0].not_valid_after_utc
-        or (usages is not None and _CLIENT.isdisjoint(usages))
-        or any(item.critical and not isinstance(item.value, _OF_LEAVES) for item in chain[0].extensions)
-    ):
-        raise verification.VerificationError
-    while len(chain) <= _DEPTH_MAX:
-        candidates = (ca for ca in (*trusted, *presented.others[:_CHAIN_MAX]) if ca not in chain)
-        if (issuer := next((ca for ca in candidates if _has_issued(ca, chain[-1], now)), None)) is None:
-            break
-        below_max = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
-        if below_max is not None and len(chain) - 1 > below_max:
-            break
-        chain.append(issuer)
-        if issuer in trusted:
-            return chain
-    raise verification.VerificationError
-
-
-def _is_eddsa(certificate: x509.Certificate) -> bool:
-    return certificate.signature_algorithm_oid == x509.SignatureAlgorithmOID.ED25519
-
-
-def _has_issued(authority: x509.Certificate, certificate: x509.Certificate, now: datetime) -> bool:
-    """Return whether a valid CA without constraints signed a certificate with a strong algorithm."""
-    return (
-        _may_issue(authority, now)
-        and _has_signed(authority, certificate)
-        and (
-            _is_eddsa(certificate)
-            or isinstance(certificate.signature_hash_algorithm, hashes.SHA256 | hashes.SHA384 | hashes.SHA512)
-        )
-    )
-
-
-def _may_issue(authority: x509.Certificate, now: datetime) -> bool:
-    key = authority.public_key()
-    if not is_authority(authority) or (isinstance(key, rsa.RSAPublicKey) and key.key_size < 2048):
-        return False
-    for extension in authority.extensions:
-        match extension.value:
-            case x509.KeyUsage() as usage:
-                permitted = usage.key_cert_sign
-            case x509.ExtendedKeyUsage() as usages:
-                permitted = not _CLIENT.isdisjoint(usages)
-            case x509.BasicConstraints():
-                permitted = True
-            case other:  # name constraints and other critical extensions cannot be enforced here
-                permitted = not extension.critical and not isinstance(other, x509.NameConstraints)
-        if not permitted:
-            return False
-    return authority.not_valid_before_utc <= now <= authority.not_valid_after_utc
 
 
 def check(role: Role, presented: ClientCertificate) -> None:
@@ -392,25 +280,3 @@ def _string(der: bytes) -> str:
         return ""
     begins = 2 if der[1] < 0x80 else 2 + (der[1] & 0x7F)
     return der[begins:].decode("utf-8", "replace")
-
-
-def _for_clients(policy: Any, certificate: x509.Certificate, usage: x509.ExtendedKeyUsage | None) -> None:  # noqa: ARG001
-    if usage is not None and not _CLIENT & set(usage):
-        raise ValueError("the certificate is not valid for client authentication")
-
-
-def _signs(policy: Any, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:  # noqa: ARG001
-    if usage is not None and not usage.key_cert_sign:
-        raise ValueError("the CA certificate is not valid for signing certificates")
-
-
-_ANY = verification.Criticality.AGNOSTIC
-_OF_AUTHORITIES = (
-    verification.ExtensionPolicy.permit_all()
-    .require_present(x509.BasicConstraints, _ANY, None)
-    .may_be_present(x509.KeyUsage, _ANY, _signs)
-)
-_OF_CLIENTS = verification.ExtensionPolicy.permit_all().may_be_present(x509.ExtendedKeyUsage, _ANY, _for_clients)
-"""The X.509 extension rules for client certificates, as lenient as those of TLS libraries. Private CAs often omit the
-further extensions that browsers require.
-"""

@@ -17,7 +17,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from holdfast.auth.cert import bindings
+from holdfast.auth.cert import bindings, chains
 from holdfast.auth.cert import crls as lists
 from holdfast.auth.cert.bindings import ClientCertificate, Role
 from holdfast.auth.cert.revocation import Revoked, check_ocsp
@@ -277,10 +277,13 @@ def _check_role(role: Role) -> Sequence[str]:
         )
     first, *others = bindings.read(role.certificate, "certificate")
     warnings = insecure.accept((*bindings.pattern_risks(role), *_ocsp_risks(role)))
-    if not bindings.is_authority(first) and not any(
+    if not chains.is_authority(first) and not any(
         certificate.subject == first.issuer for certificate in (first, *others)
     ):
         warnings += ("the role lacks this certificate's CA, which verifies CRLs and OCSP responses: append the CA",)
+    elif chains.is_authority(first):
+        defects = map(chains.find_defect, filter(chains.is_authority, (first, *others)))
+        warnings += tuple(f"a CA of the role verifies no login, because {why}: replace it" for why in defects if why)
     return warnings
 
 

@@ -60,6 +60,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("rotators", checks.rotators, "After the upgrade, request the rotation of secrets with a key again."),
         Change("changing a secret's key", _CLIENTS),
         Change("HTTP in Vault mode", _CLIENTS),
+        Change("cert logins", "the certificate chains of your clients"),
         Change("Azure updates", _CLIENTS),
     ),
     "0.3.0": (

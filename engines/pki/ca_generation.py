@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
 from holdfast.core.plugin.fields import NotNull
+from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import ca_subject, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
@@ -140,6 +141,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     data = ctx.data
     key_id, private = await _key(ctx, view)
     now, warnings = int(ctx.now.timestamp()), [] if data["common_name"] else ["the certificate has no common name"]
+    warnings += name_constraints.request_warnings(data)
     plan = CertificateTemplate(
         public=keys.public_of(private),
         subject=ca_subject.from_request(data),
@@ -224,7 +226,7 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     public = request.public_key()
     keys.check_public(public, "csr")
     ca_cert = x509.load_der_x509_certificate(issuer.certificate)
-    warnings: list[str] = []
+    warnings = list(name_constraints.request_warnings(data))
     not_after, issuer_not_after = _ca_not_after(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
     if data["enforce_leaf_not_after_behavior"] or issuer.beyond == ALWAYS_ERR:
         not_after = limit_to_issuer_expiry(issuer, not_after)
@@ -314,9 +316,9 @@ def _with_csr_values(
     plan: CertificateTemplate, csr: x509.CertificateSigningRequest, data: Mapping[str, Any]
 ) -> CertificateTemplate:
     """Add the CSR's subject and extensions to a CA's template. The CSR can tighten constraints but not relax them."""
-    basic = name_constraints.extension_of(csr, x509.BasicConstraints)
+    basic = extension_of(csr, x509.BasicConstraints)
     lengths = [length for length in (plan.path_length, basic and basic.path_length) if length not in (None, -1)]
-    constraints = _name_constraints(data, name_constraints.extension_of(csr, x509.NameConstraints))
+    constraints = _name_constraints(data, extension_of(csr, x509.NameConstraints))
     key_usage = (*CA_USAGES, *plan.key_usage, *certificates.usages(certificates.csr_key_usage(csr)))
     return msgspec.structs.replace(
         plan,

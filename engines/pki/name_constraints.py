@@ -5,11 +5,11 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
-from urllib.parse import urlsplit
 
 from cryptography import x509
 
 from holdfast.core.plugin import Field, Texts
+from holdfast.core.plugin.helpers.crypto.x509_names import extension_of, is_allowed
 from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.name_validation import to_idna
 from holdfast.proto.errors import InvalidArgument
@@ -53,6 +53,19 @@ def from_request(data: Mapping[str, Any], in_csr: x509.NameConstraints | None = 
     return x509.NameConstraints([*dict.fromkeys(permitted)] or None, [*dict.fromkeys(excluded)] or None)
 
 
+def request_warnings(data: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a warning for each parameter that permits a name which no certificate can have."""
+    return tuple(
+        f"an entry of permitted_{suffix} has a scheme, path or wildcard, so it permits no host: list only {noun}"
+        for suffix, (kind, noun) in _TYPES.items()
+        if kind is not x509.IPAddress and any(map(_never_matches, data[f"permitted_{suffix}"]))
+    )
+
+
+def _never_matches(text: str) -> bool:
+    return any(character in text for character in "*/ ")
+
+
 def _subtrees(data: Mapping[str, Any], prefix: str) -> Iterator[x509.GeneralName]:
     for suffix, (kind, noun) in _TYPES.items():
         field = f"{prefix}_{suffix}"
@@ -60,13 +73,17 @@ def _subtrees(data: Mapping[str, Any], prefix: str) -> Iterator[x509.GeneralName
             try:
                 if kind is x509.IPAddress:
                     yield kind(ipaddress.ip_network(text, strict=False))
-                elif any(character in text for character in "*/ "):
-                    raise ValueError
+                elif _never_matches(text):
+                    if prefix == "excluded" or " " in text:  # such an exclusion would exclude nothing
+                        raise ValueError
+                    yield kind(text)
                 else:
                     dot = "." if text.startswith(".") else ""
                     yield kind(dot + to_idna(text.removeprefix(dot)))
             except ValueError:
-                raise InvalidArgument(f"{field} must list {noun}, without wildcards", field=field) from None
+                raise InvalidArgument(
+                    f"{field} must list {noun}, without a scheme, path or wildcard", field=field
+                ) from None
 
 
 def check(certificate: bytes, chain: Sequence[bytes]) -> None:
@@ -84,7 +101,7 @@ def check(certificate: bytes, chain: Sequence[bytes]) -> None:
             return
         constraints = extension_of(ca, x509.NameConstraints)
         if constraints and not all(
-            _is_allowed(name, constraints) for name in extension_of(leaf, x509.SubjectAlternativeName) or ()
+            is_allowed(name, constraints) for name in extension_of(leaf, x509.SubjectAlternativeName) or ()
         ):
             raise InvalidArgument(
                 "a name is outside the name constraints of the issuer or a parent CA, so clients would reject the"
@@ -94,53 +111,3 @@ def check(certificate: bytes, chain: Sequence[bytes]) -> None:
         if ca.subject == ca.issuer:
             return
         child = ca
-
-
-def extension_of(source: x509.Certificate | x509.CertificateSigningRequest, kind: type[x509.ExtensionType]) -> Any:
-    """Return the value of an extension, or None if the certificate or CSR does not have it."""
-    try:
-        return source.extensions.get_extension_for_class(kind).value
-    except x509.ExtensionNotFound:
-        return None
-
-
-def _is_allowed(name: x509.GeneralName, constraints: x509.NameConstraints) -> bool:
-    if not any(isinstance(name, kind) for kind, _ in _TYPES.values()):
-        return True
-    permitted, excluded = (
-        [subtree.value for subtree in subtrees or () if type(subtree) is type(name)]
-        for subtrees in (constraints.permitted_subtrees, constraints.excluded_subtrees)
-    )
-    if any(_is_within(name, subtree) or _wildcard_covers(name, subtree) for subtree in excluded):
-        return False
-    return not permitted or any(_is_within(name, subtree) for subtree in permitted)
-
-
-def _is_within(name: x509.GeneralName, subtree: Any) -> bool:
-    if isinstance(name, x509.IPAddress):
-        return name.value in subtree
-    text, subtree = name.value.lower(), subtree.lower()
-    if isinstance(name, x509.RFC822Name) and "@" in subtree:
-        return bool(text == subtree)
-    host = _uri_host(text) if isinstance(name, x509.UniformResourceIdentifier) else text.rpartition("@")[2]
-    host = host.removesuffix(".")
-    if not subtree or subtree.startswith("."):
-        return bool(host.endswith(subtree))
-    # As in Vault (Go), a domain includes its subdomains for every type of name.
-    return bool(host == subtree or host.endswith(f".{subtree}"))
-
-
-def _wildcard_covers(name: x509.GeneralName, subtree: Any) -> bool:
-    """Return whether a name such as *.example.com is valid for a subtree such as admin.example.com."""
-    return (
-        isinstance(name, x509.DNSName)
-        and name.value.lower() == f"*.{subtree.lower().partition('.')[2]}"
-        and (not subtree.startswith("."))
-    )
-
-
-def _uri_host(uri: str) -> str:
-    try:
-        return urlsplit(uri).hostname or ""
-    except ValueError:
-        return ""

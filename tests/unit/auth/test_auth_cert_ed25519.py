@@ -50,7 +50,14 @@ def test_valid_chain_is_accepted() -> None:
         {"trusts_twin": True},
         *({"expired": subject} for subject in ("root", "middle", "leaf")),
         {"root": [x509.BasicConstraints(ca=True, path_length=0)]},
-        {"root": [CA, x509.NameConstraints([x509.DNSName("example.com")], None)]},
+        {
+            "root": [CA, x509.NameConstraints([x509.DNSName("example.com")], None)],
+            "leaf": [x509.SubjectAlternativeName([x509.DNSName("example.org")])],
+        },
+        {
+            "root": [CA, x509.NameConstraints(None, [x509.DNSName("a.example.org")])],
+            "leaf": [x509.SubjectAlternativeName([x509.DNSName("*.example.org")])],
+        },
         {"middle": []},
         {"middle": [x509.BasicConstraints(ca=False, path_length=None)]},
         {"middle": [CA, x509.KeyUsage(True, *[False] * 8)]},

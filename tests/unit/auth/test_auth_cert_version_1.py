@@ -48,7 +48,6 @@ def test_a_certificate_is_accepted_only_from_the_ca_of_the_role_and_until_it_exp
         ((), -1),
         ((x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]),), 30),
         ((x509.KeyUsage(True, *[False] * 8),), 30),
-        ((x509.NameConstraints([x509.DNSName("example.com")], None),), 30),
     ],
 )
 def test_an_expired_or_constrained_ca_is_rejected(extensions: tuple[x509.ExtensionType, ...], days: int) -> None:

@@ -16,7 +16,7 @@ from support.core_node import CoreNode
 from support.node.pki import WEB, crl, issued, parsed, pki
 
 from holdfast.common import insecure
-from holdfast.engines.pki.name_constraints import extension_of
+from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.engines.pki.role import Role
 from holdfast.gateways.vault.requests import path_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -287,3 +287,13 @@ async def test_common_patterns_of_vault_roles_are_accepted(
 ) -> None:
     monkeypatch.setattr(insecure, "is_forbidden", lambda: True)
     await pki(role)
+
+
+async def test_constraint_that_matches_no_host_is_permitted_with_a_warning_but_not_excluded() -> None:
+    node = await pki()
+    root = {"common_name": "second", "key_type": "ec"}
+    path = "pki/root/generate/internal"
+    response = await node.respond("update", path, root | {"permitted_uri_domains": "spiffe://example.com"})
+    assert "permits no host" in str(response.warnings)
+    with pytest.raises(InvalidArgument, match="without a scheme"):
+        await node.respond("update", path, root | {"excluded_uri_domains": "spiffe://example.com"})

@@ -13,8 +13,8 @@ from support.feature_levels import set_level
 from support.node.pki import WEB, crl, issued, parsed, pki
 from support.pki_samples import SHA1_CSR, authority
 
+from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.engines.pki import encoding
-from holdfast.engines.pki.name_constraints import extension_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 
