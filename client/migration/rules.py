@@ -13,6 +13,7 @@ from typing import Any
 from holdfast.client.migration.snapshot.declared import PARAMETERS
 from holdfast.client.migration.snapshot.fields import Fields, is_set
 from holdfast.client.migration.snapshot.report import Severity
+from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX, DISPLAY_NAME_BYTES_MAX
 
 AddFinding = Callable[[Severity, str, str, str], None]
 """Receives the severity, kind, name and reason of a finding."""
@@ -35,6 +36,7 @@ TUNING: Mapping[str, Any] = {
 
 _TYPE_ALIASES = {"generic": "kv", "kv-v2": "kv", "aws-ec2": "aws", "openldap": "ldap"}
 _NAME_BYTES_MAX = 256
+_COSMETIC = {"description": DESCRIPTION_BYTES_MAX, "display_name": DISPLAY_NAME_BYTES_MAX}
 _DECLARED = {**PARAMETERS, "sys/policies/password/*": {"policy": "value", "entropy_source": "nonzero"}}
 
 _HARMLESS: Mapping[str, Mapping[str, str | None]] = {
@@ -87,6 +89,17 @@ def object_fields(route: str, source: Mapping[str, Any], *, is_stored: bool) -> 
     return Fields(source, declared).ignore(*harmless)
 
 
+def shorten_cosmetic(kind: str, name: str, parameters: Mapping[str, Any], report: AddFinding) -> dict[str, Any]:
+    """Return an object's parameters with its description and display name within the limits. Not for secret data."""
+    shortened = dict(parameters)
+    for field, bytes_max in _COSMETIC.items():
+        text = parameters.get(field)
+        if isinstance(text, str) and len(encoded := text.encode(errors="replace")) > bytes_max:
+            shortened[field] = encoded[:bytes_max].decode(errors="ignore")
+            report(Severity.NOTE, kind, name, f"its {field} was shortened to {bytes_max:,} bytes")
+    return shortened
+
+
 def mount_type(entry: Mapping[str, Any]) -> str:
     """Return the current name of a mount's type, without the prefix of a namespace's built-in mounts."""
     written: str = entry["type"].removeprefix("ns_")
@@ -99,7 +112,8 @@ def mount_parameters(name: str, entry: Mapping[str, Any], report: AddFinding) ->
     if mount_type(entry) != "kv" and options.pop("version", "") != "":  # Vault lets `tune` store it for every type
         report(Severity.NOTE, "mount", name, "the option version is not imported, because only kv has versions")
     fields = Fields(entry).copy("description", "local").copy_if_set("seal_wrap", "external_entropy_access")
-    return {**fields.parameters, "type": "kv" if entry["type"] == "kv-v2" else entry["type"], "options": options}
+    parameters = shorten_cosmetic("mount", name, fields.parameters, report)
+    return {**parameters, "type": "kv" if entry["type"] == "kv-v2" else entry["type"], "options": options}
 
 
 def mount_tuning(name: str, type_: str, config: Mapping[str, Any], report: AddFinding) -> dict[str, Any]:
@@ -140,7 +154,8 @@ def audit_device(name: str, entry: Mapping[str, Any], report: AddFinding) -> tup
         if value != neutral and not (neutral == "false" and value in ("0", "f")):
             del options[option]
             report(Severity.NOTE, "audit device", name, f"the option {option} is not imported: {behavior}")
-    return path[:-1], {**Fields(entry).copy("type", "description", "local").parameters, "options": options}
+    parameters = {**Fields(entry).copy("type", "description", "local").parameters, "options": options}
+    return path[:-1], shorten_cosmetic("audit device", name, parameters, report)
 
 
 def find_name_problem(name: str, taken: Container[str]) -> str:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 from uuid import UUID
 
+from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.core.audit import table
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.devices import AuditDevices, chain_key, enabled_devices
@@ -28,7 +29,7 @@ VERIFY_MAX = 1000
 
 DEVICE_FIELDS: Mapping[str, Field] = {
     "type": Text("Type of the audit device. Defaults to its path."),
-    "description": Text("Human-readable description of the audit device."),
+    "description": Text("Human-readable description of the audit device.", bytes_max=DESCRIPTION_BYTES_MAX),
     "options": Options("Options of the audit device."),
 }
 

@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 import holdfast
+from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
@@ -105,7 +106,7 @@ class _MountOptions(Options):
 _PLUGIN_VERSION = {"plugin_version": Text("Version of the binary plug-in in the catalog. Built-in types ignore it.")}
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
-    "description": Text("Human-readable description of the mount.", default=None),
+    "description": Text("Human-readable description of the mount.", bytes_max=DESCRIPTION_BYTES_MAX, default=None),
     "options": _MountOptions("Engine-specific options. When tuning, only the given options change."),
     "local": Boolean(
         "Make the mount local: its data is not replicated, and each cluster has its own.", null_value=None

@@ -10,7 +10,7 @@ That text overrides a token's other policies. A plain `*` deny would lose to any
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
 from holdfast.common.hcl import HclError, Item, parse
@@ -26,7 +26,7 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.policy.names import WRAPPING_POLICY, policy_prefix
-from holdfast.core.policy.rules import patterns_of, read
+from holdfast.core.policy.rules import Rule, patterns_of, read
 from holdfast.core.policy.store import BLOCKING_TEXT, check_parsable_by_all_nodes, encode_policy, policy_name
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
@@ -56,10 +56,27 @@ async def _import(ctx: HandlerContext, view: StorageView) -> Response:
             view.put(name, encode_policy(BLOCKING_TEXT))
         return Response()
     text, problem = await ctx.compute(make_safe, ctx.data["policy"])
-    await check_parsable_by_all_nodes(view, await ctx.compute(read, text))
+    rules = await ctx.compute(read, text)
+    await check_parsable_by_all_nodes(view, rules)
     view.put(name, encode_policy(text))
-    # A refusal is reported as an error, but its writes are committed.
-    return Response(refusal=problem, status=HTTPStatus.BAD_REQUEST.value) if problem else Response()
+    if problem:  # a refusal is reported as an error, but its writes are committed
+        return Response(refusal=problem, status=HTTPStatus.BAD_REQUEST.value)
+    return Response(warnings=tuple(_new_restrictions(rules)))
+
+
+def _new_restrictions(rules: Sequence[Rule]) -> Iterator[str]:
+    """Describe the conditions that Vault's Community Edition stores and ignores."""
+    conditional = [(rule.line, rule.conditions) for rule in rules if rule.conditions]
+    lines_by_key = {
+        "mfa_methods": [line for line, conditions in conditional if conditions.methods],
+        "control_group": [line for line, conditions in conditional if conditions.factors],
+    }
+    for key, lines in lines_by_key.items():
+        if lines:
+            yield (
+                f"Holdfast enforces {key}, which Vault's Community Edition ignores (lines:"
+                f" {', '.join(map(str, lines))}): remove it, or prepare the clients of these rules"
+            )
 
 
 def make_safe(text: str) -> tuple[str, str]:

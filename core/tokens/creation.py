@@ -10,6 +10,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.core.identity import entity_of_login, identity_prefix
 from holdfast.core.identity.fields import ALIAS_NAME_BYTES_MAX
 from holdfast.core.identity.login import with_stored_spelling
@@ -60,7 +61,7 @@ CREATE_FIELDS: Mapping[str, Field] = {
         "Create an orphan token, which is not revoked with the calling token. Requires sudo.", default=False
     ),
     "no_default_policy": Boolean("Do not attach the default policy.", default=False),
-    "display_name": Text("Human-readable name of the token.", bytes_max=256),
+    "display_name": Text("Human-readable name of the token.", bytes_max=DISPLAY_NAME_BYTES_MAX),
     "meta": Metadata("String key-value pairs, shown in token lookups and in the audit log."),
     "id": Text(
         "Value to use as the token instead of a random one. Requires the root policy.",

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
@@ -72,7 +73,7 @@ _TOKEN: Mapping[str, Field] = {
     "bound_cidrs": Networks("CIDR blocks from which the token can be used.", count_max=4096),
     "role": Text("Token role that created the token."),
     "entity_id": Text("ID of the token's entity."),
-    "display_name": Text("Human-readable name of the token.", bytes_max=4096),
+    "display_name": Text("Human-readable name of the token.", bytes_max=DISPLAY_NAME_BYTES_MAX),
     "meta": ImportedMetadata("Metadata of the token."),
     "path": Text("Path that created the token."),
     "mount_accessor": Text("Accessor of the auth method that issued the token; empty for the token auth method."),

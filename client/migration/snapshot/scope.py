@@ -31,6 +31,9 @@ BATCH_ITEMS_MAX = 100
 BATCH_BYTES_MAX = 384 * 1024
 """The maximum JSON size of the items of one request. A single item may exceed it."""
 
+_DESCRIBED_KINDS = ("mount", "OIDC scope", "auth role", "token")
+"""The kinds that have a description or a display name."""
+
 
 @dataclass(frozen=True)
 class Step:
@@ -115,6 +118,8 @@ class Scope:
 
     def step(self, kind: str, name: str, path: str, data: Mapping[str, Any] | None = None, **options: Any) -> Step:
         """Return a step for one object. `options` are further fields of `Step`."""
+        if data and kind in _DESCRIBED_KINDS:
+            data = rules.shorten_cosmetic(kind, self.path + name, data, self.report.add)
         return Step(kind, (self.path + name,), self.path + path, data or {}, **options)
 
     def batches(
@@ -139,6 +144,8 @@ class Scope:
         values: list[Any] = []
         size = 0
         for name, value in items:
+            if kind in _DESCRIBED_KINDS:
+                value = rules.shorten_cosmetic(kind, prefix + name, value, self.report.add)
             length = len(json_codec.dumps(value).encode(errors="surrogatepass"))
             if values and (len(values) == items_max or size + length > BATCH_BYTES_MAX):
                 yield replace(template, names=names, data={**(data or {}), batch_field: values})

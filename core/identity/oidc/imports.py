@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 import jwt
+import msgspec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from holdfast.core.identity import fields
@@ -16,6 +17,7 @@ from holdfast.core.identity.oidc.records import Client, Key, SigningKey, Store
 from holdfast.core.identity.oidc.settings import CLIENT_FIELDS, write_client
 from holdfast.core.plugin import (
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Object,
@@ -52,15 +54,17 @@ _CLIENT: Mapping[str, Field] = {
     "client_id": Text("ID of the client.", required=True, pattern=r"\w+", rule="alphanumeric"),
     "client_secret": Text("Secret of the client; empty for a public client.", secret=True),
 }
+_ADDRESS: Mapping[str, Field] = {"address": Text("The api_addr of Vault's active node.", required=True)}
 
 
 def import_paths() -> Sequence[PathSpec]:
-    """Return the paths that import signing keys and clients."""
+    """Return the paths that import the default issuer, signing keys and clients."""
     operations = {
         "key": OperationSpec(_import_key, "Import a named signing key.", _KEY, imports=True),
         "client": OperationSpec(_import_client, "Import a client with its ID and secret.", _CLIENT, imports=True),
     }
-    return [
+    address = OperationSpec(_import_address, "Import the default issuer.", _ADDRESS, imports=True)
+    return [PathSpec("import/oidc/address", {Operation.UPDATE: address}, address.help)] + [
         PathSpec(
             f"import/oidc/{kind}/{{name}}",
             {Operation.UPDATE: spec},
@@ -69,6 +73,13 @@ def import_paths() -> Sequence[PathSpec]:
         )
         for kind, spec in operations.items()
     ]
+
+
+async def _import_address(ctx: HandlerContext, view: StorageView) -> Response:
+    (await view.feature_level()).require(FeatureLevel.V0_5, "importing Vault's api_addr as the default issuer")
+    store = Store(view)
+    store.put("config", msgspec.structs.replace(await store.config(), imported_address=ctx.data["address"]))
+    return Response()
 
 
 async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:

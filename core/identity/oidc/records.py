@@ -32,10 +32,12 @@ ALLOW_ALL = "allow_all"
 """The built-in assignment that matches everyone."""
 
 
-class Config(msgspec.Struct, frozen=True, kw_only=True):
+class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A namespace's OIDC configuration. issuer: the cluster's scheme, host and port as clients reach it."""
 
     issuer: str = ""
+    imported_address: str = ""
+    """The `api_addr` of the imported Vault. It replaces the node's own address as the default issuer."""
 
 
 class SigningKey(msgspec.Struct, frozen=True, kw_only=True):

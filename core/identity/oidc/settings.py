@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.common.hcl import plain
 from holdfast.core.identity import fields
 from holdfast.core.identity.oidc import claims, signing
@@ -85,7 +86,7 @@ _ROLE: Mapping[str, Field] = {
 }
 _SCOPE: Mapping[str, Field] = {
     "template": _ROLE["template"],
-    "description": Text("Human-readable description of the scope.", default=None),
+    "description": Text("Human-readable description of the scope.", bytes_max=DESCRIPTION_BYTES_MAX, default=None),
 }
 _ASSIGNMENT: Mapping[str, Field] = {
     "entity_ids": Texts(
@@ -272,8 +273,11 @@ async def _read_config(ctx: HandlerContext, view: StorageView) -> Response:  # n
 
 async def _write_config(ctx: HandlerContext, view: StorageView) -> Response:
     issuer = ctx.data["issuer"]
-    if issuer is not None:
-        Store(view).put("config", Config(issuer=checked_issuer(issuer) if issuer else ""))
+    store = Store(view)
+    if issuer:
+        store.put("config", msgspec.structs.replace(await store.config(), issuer=checked_issuer(issuer)))
+    elif issuer is not None:
+        store.put("config", Config())
     return _issuer_response(ctx, issuer)
 
 

@@ -76,10 +76,12 @@ def as_json(body: Mapping[str, Any], status: int = 200) -> Response:
 
 
 async def default_issuer_base(store: Store, ctx: HandlerContext, *, of_provider: bool) -> str:
-    """Return the configured issuer, or else this node's API address. In Vault mode, providers prefer the address."""
-    if of_provider and ctx.vault_mode and ctx.api_url:
-        return ctx.api_url
-    return (await store.config()).issuer or ctx.api_url
+    """Return the configured issuer, or else the API address. In Vault mode, providers prefer the address."""
+    config = await store.config()
+    address = config.imported_address or ctx.api_url
+    if of_provider and ctx.vault_mode and address:
+        return address
+    return config.issuer or address
 
 
 async def issuer_of(store: Store, ctx: HandlerContext, own: str = "", below: str = "") -> str:

@@ -15,6 +15,8 @@ from holdfast.client.migration.snapshot.fields import Fields, parse_time
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _CONFIG = "oidc_tokens/config/"
+_LEADERS = "core/leader/"
+_PROVIDERS = "oidc_provider/provider/"
 _PUBLIC_KEYS = "oidc_tokens/public_keys/"
 
 
@@ -23,19 +25,38 @@ def translate(scope: Scope) -> Iterator[Step]:
     with scope.translating("OIDC issuer", "oidc/config"):
         if issuer := (scope.records.optional_json(_CONFIG) or {}).get("issuer"):
             yield scope.step("OIDC issuer", "oidc/config", "oidc/config", {"issuer": issuer})
-        elif any(scope.records.names("oidc_tokens/roles/")):
-            scope.note("OIDC issuer", "oidc/config", rules.NEW_ISSUER)
+        if (not issuer and any(scope.records.names("oidc_tokens/roles/"))) or _has_provider_without_issuer(scope):
+            yield from _translate_address(scope)
     yield from _translate(scope, "key", "oidc_tokens/named_keys/", "import/oidc/key/", partial(_key, scope))
     yield from _translate(scope, "role", "oidc_tokens/roles/", "oidc/role/", lambda role: role.seconds(ttl="token_ttl"))
     yield from _translate(scope, "scope", "oidc_provider/scope/", "oidc/scope/")
     yield from _translate(scope, "assignment", "oidc_provider/assignment/", "oidc/assignment/")
     yield from _translate(scope, "client", "oidc_provider/client/", "import/oidc/client/", _client)
-    yield from _translate(scope, "provider", "oidc_provider/provider/", "oidc/provider/", _provider)
+    yield from _translate(scope, "provider", _PROVIDERS, "oidc/provider/", _provider)
     for kind in ("key", "provider"):  # the built-in objects allow every client
         if scope.has_failed(f"OIDC {kind}", f"oidc/{kind}/default"):
             closed: dict[str, Any] = {"allowed_client_ids": []}
             yield scope.step(f"OIDC {kind}", "", f"oidc/{kind}/default", closed, restriction=True, counted=False)
     scope.records.ignore(_PUBLIC_KEYS)
+
+
+def _has_provider_without_issuer(scope: Scope) -> bool:
+    records = scope.records
+    issuers = (records.peek_field(_PROVIDERS + name, "issuer") for name in records.names(_PROVIDERS))
+    return any(records.names("oidc_provider/client/")) and not all(issuers)
+
+
+def _translate_address(scope: Scope) -> Iterator[Step]:
+    """Yield the step that keeps Vault's default issuer: the `api_addr` that its active node advertised."""
+    records = scope.namespaces[0].records
+    addresses = {records.peek_field(_LEADERS + name, "redirect_addr") for name in records.names(_LEADERS)}
+    if len(addresses) != 1 or not (address := addresses.pop()):
+        scope.note("OIDC issuer", "oidc/config", rules.NEW_ISSUER)
+        return
+    yield scope.step("OIDC issuer", "oidc/config", "import/oidc/address", {"address": address}, counted=False)
+    if not scope.has_failed("OIDC issuer", "oidc/config"):
+        advice = f"the default issuer stays {address}: route that address to Holdfast, so that verifiers find the keys"
+        scope.note("OIDC issuer", "oidc/config", advice)
 
 
 def _translate(
@@ -45,8 +66,6 @@ def _translate(
         with scope.translating(f"OIDC {kind}", f"oidc/{kind}/{name}"):
             fields = scope.fields(prefix + name, f"{path}*")
             convert(fields)
-            if kind == "provider" and not fields.take("issuer") and any(scope.records.names("oidc_provider/client/")):
-                scope.note("OIDC issuer", f"oidc/provider/{name}", rules.NEW_ISSUER)
             is_unused_default_key = (kind, name) == ("key", "default") and _is_unused(fields.finish())
             if (kind, name) != ("assignment", "allow_all") and not is_unused_default_key:
                 yield scope.step(f"OIDC {kind}", f"oidc/{kind}/{name}", path + name, fields.finish())
