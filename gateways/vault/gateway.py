@@ -137,8 +137,8 @@ class VaultGateway:
         if _wants_redirect(headers) and (leader := self._leader_address()) and not _is_downgrade(leader, scope):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
-            parse = partial(copy_context().run, _parse, scope, headers, path)  # the JSON thread needs VAULT_MODE
-            reply = partial(self._serve_large, body, parse)
+            run: Callable[..., VaultRequest] = copy_context().run  # the JSON thread needs VAULT_MODE
+            reply = partial(self._serve_large, body, partial(run, _parse, scope, headers, path))
             return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
 
