@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -57,7 +57,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
-from holdfast.core.reads.read_path import ReadPath
+from holdfast.core.reads.read_path import Decline, ReadPath
 from holdfast.core.request import Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
@@ -115,7 +115,6 @@ class Core:
         self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.authorize, self._shield)
         batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
         self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._dispatcher.hand_over)
-        self.is_batchable = batch.accepts
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer)
         self.probe = Probe(self._intake, self._admission)
@@ -274,7 +273,9 @@ class Core:
             if tenant is not None:
                 self._slots.share.release(tenant)
 
-    async def read_batch(self, requests: Sequence[Request]) -> dict[int, Response | HoldfastError]:
+    async def read_batch(
+        self, requests: Mapping[int, Request], decline: Decline = lambda _: None
+    ) -> dict[int, Response | HoldfastError]:
         """Serve up to READS_MAX reads of several clients, and return their outcomes by index.
 
         A read without an outcome has had no effect, and must be passed to `handle`. The only errors are AuditFailed and
@@ -284,7 +285,7 @@ class Core:
             self.check_serving()
         except HoldfastError:
             return {}
-        return await self._reads.serve_batch(requests)
+        return await self._reads.serve_batch(requests, decline)
 
     async def authenticate(self, request: Request) -> None:
         """Check only the token of a request, for a gateway that is about to parse a large request body.

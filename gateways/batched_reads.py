@@ -6,18 +6,16 @@ the application as if it had just arrived. See core/reads/DESIGN.md.
 
 from __future__ import annotations
 
-import asyncio
-import contextvars
-from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
+from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
 
+from holdfast.core.http_settings import HttpSettings
 from holdfast.core.pipeline.inspector import Inspector
-from holdfast.core.reads.batch import READS_MAX
-from holdfast.core.request import Consistency, Request, Response
+from holdfast.core.reads.batch_queue import BatchQueue
+from holdfast.core.request import Request, Response
 from holdfast.gateways.common.call import VAULT_MODE, select_audited_headers
-from holdfast.gateways.common.interceptor import Interceptor
+from holdfast.gateways.common.interceptor import Interceptor, ReadBatch
 from holdfast.gateways.common.read_format import ReadFormat
 from holdfast.gateways.grpc.reads import GET_PATH, GRPC_READ
 from holdfast.gateways.http.exchange import Exchange
@@ -30,21 +28,12 @@ IN_FLIGHT_MAX = 512
 """Further reads take the general path, where tenants have fair shares. So a flood here cannot exclude anybody."""
 
 
-class BatchingCore(Protocol):
-    """The part of `Core` that serves batches."""
-
-    inspector: Inspector
-
-    def is_batchable(self, request: Request) -> bool:
-        """Return whether `read_batch` is likely to serve a request."""
-
-    async def read_batch(self, requests: Sequence[Request]) -> Mapping[int, Response | HoldfastError]:
-        """Return the outcomes of the reads that were served, by index."""
+_SYSTEM_PREFIX = f"{PREFIX}sys/"
 
 
 class _Read(msgspec.Struct):
     exchange: Exchange
-    request: Request
+    body: bytes
     format: ReadFormat
     rules: ReadRules
 
@@ -53,49 +42,77 @@ class BatchedReads:
     """The reads of all listeners of a process. on_batch: called before each batch."""
 
     def __init__(
-        self, core: BatchingCore, interceptor: Interceptor, on_batch: Callable[[], None] = lambda: None
+        self,
+        read_batch: ReadBatch,
+        inspector: Inspector,
+        interceptor: Interceptor,
+        on_batch: Callable[[], None] = lambda: None,
     ) -> None:
-        self._core = core
+        self._read_batch = read_batch
+        self._inspector = inspector
         self._interceptor = interceptor
         self._on_batch = on_batch
-        self._waiting: dict[Consistency, list[_Read]] = {level: [] for level in Consistency}
-        """Stale reads have their own batches, because they need no leader."""
+        self._queue = BatchQueue(self._serve)
         self._in_flight = 0
-        self._tasks: set[asyncio.Task[None]] = set()
-        self._loop = asyncio.get_running_loop()
-        self._context = contextvars.copy_context()
-        """A pipelined request is offered by the task of the previous one, and must not inherit its variables."""
 
     def offer(self, rules: ReadRules, exchange: Exchange, body: bytes) -> bool:
-        """Queue a request if it is an ordinary read with a known token. Return whether it was taken."""
-        scope = exchange.scope
-        if scope["method"] == "GET" and scope["path"].startswith(PREFIX):
+        """Queue a request that may be an ordinary read. Return whether it was taken."""
+        method = exchange.scope["method"]
+        path = exchange.scope["path"]
+        if method == "GET" and path.startswith(PREFIX) and "/data/" in path and not path.startswith(_SYSTEM_PREFIX):
             read_format = VAULT_READ
-        elif scope["method"] == "POST" and scope["path"] == GET_PATH:
+        elif method == "POST" and path == GET_PATH:
             read_format = GRPC_READ
         else:
             return False
         if self._in_flight >= IN_FLIGHT_MAX or len(body) > rules.body_bytes_max:
             return False
-        request = self._context.run(self._parse, read_format, rules, exchange, body)
-        if request is None or not self._core.is_batchable(request):
-            return False
         self._in_flight += 1
-        waiting = self._waiting[request.consistency]
-        if not waiting:
-            self._schedule(waiting)
-        waiting.append(_Read(exchange, request, read_format, rules))
+        self._queue.put(_Read(exchange, body, read_format, rules))
         return True
 
-    def _parse(self, read_format: ReadFormat, rules: ReadRules, exchange: Exchange, body: bytes) -> Request | None:
-        scope = exchange.scope
-        settings = self._core.inspector.cached_http_settings()
-        if settings is None or (settings.allowed_origins and b"origin" in dict(scope["headers"])):
+    async def _serve(self, reads: Sequence[_Read]) -> None:
+        """Respond to each read, or pass it to the application."""
+        unanswered = dict(enumerate(reads))
+
+        def decline(indexes: Iterable[int]) -> None:
+            for index in sorted(indexes):
+                unanswered.pop(index).exchange.start()
+
+        try:
+            self._on_batch()
+            settings = await self._inspector.get_http_settings()
+            calls = {
+                index: (read.format.entry, request)
+                for index, read in unanswered.items()
+                if (request := self._parse(read, settings)) is not None
+            }
+            decline(unanswered.keys() - calls.keys())
+            outcomes = await self._interceptor.serve_batch(calls, self._read_batch, decline) if calls else {}
+            for index, outcome in outcomes.items():
+                read = reads[index]
+                _, request = calls[index]
+                if isinstance(outcome, Response):
+                    reply = read.format.encode(request, outcome)
+                else:
+                    VAULT_MODE.set(await self._inspector.is_vault_mode())
+                    reply = read.format.encode_error(request, outcome)
+                if read.rules.add_headers is not None:
+                    reply.headers = read.rules.add_headers(reply.status, reply.headers)
+                unanswered.pop(index).exchange.respond(reply)
+        finally:
+            self._in_flight -= len(reads)
+            decline(unanswered)
+
+    def _parse(self, read: _Read, settings: HttpSettings) -> Request | None:
+        scope = read.exchange.scope
+        rules = read.rules
+        if read.exchange.aborted or (settings.allowed_origins and b"origin" in dict(scope["headers"])):
             return None
         try:
             if rules.forwarded_for is not None:
                 scope = {**scope, "client": rules.forwarded_for.resolve(scope["client"], scope["headers"])}
-            request = read_format.parse(scope, body, self._interceptor.id_bytes(16).hex())
+            request = read.format.parse(scope, read.body, self._interceptor.id_bytes(16).hex())
         except HoldfastError:
             return None
         if request is None:
@@ -106,38 +123,3 @@ class BatchedReads:
         if request.timeout_s > rules.timeout_s:
             request = msgspec.structs.replace(request, timeout_s=rules.timeout_s)
         return request
-
-    def _schedule(self, waiting: list[_Read]) -> None:
-        task = self._loop.create_task(self._serve(waiting), context=self._context.copy())
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-
-    async def _serve(self, waiting: list[_Read]) -> None:
-        reads = waiting[:READS_MAX]
-        del waiting[:READS_MAX]
-        if waiting:
-            self._schedule(waiting)  # in the next iteration, so that other work runs between batches
-        self._on_batch()
-        try:
-            await self._respond([read for read in reads if not read.exchange.aborted])
-        finally:
-            self._in_flight -= len(reads)
-            for read in reads:
-                if not read.exchange.has_reply:
-                    read.exchange.start()
-
-    async def _respond(self, reads: Sequence[_Read]) -> None:
-        if not reads:
-            return
-        calls = [(read.format.entry, read.request) for read in reads]
-        outcomes = await self._interceptor.serve_batch(calls, self._core.read_batch)
-        for index, outcome in outcomes.items():
-            read = reads[index]
-            if isinstance(outcome, Response):
-                reply = read.format.encode(read.request, outcome)
-            else:
-                VAULT_MODE.set(await self._core.inspector.is_vault_mode())
-                reply = read.format.encode_error(read.request, outcome)
-            if read.rules.add_headers is not None:
-                reply.headers = read.rules.add_headers(reply.status, reply.headers)
-            read.exchange.respond(reply)

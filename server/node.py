@@ -771,7 +771,9 @@ class Node:
             overdue=self._raft.overdue,
             on_request=self._loop_lag.note_request,
         )
-        reads = BatchedReads(self._core, self._interceptor, self._loop_lag.note_request)
+        reads = BatchedReads(
+            self._core.read_batch, self._core.inspector, self._interceptor, self._loop_lag.note_request
+        )
         self._ports = ClientPorts(self._config, self._app, self._metrics.limits, reads)
         self._certificates.on_reload(self._ports.reload_certificates)
         self._certificates.on_reload(self._workers.reload_certificates)

@@ -15,8 +15,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Never
 
-from cryptography.hazmat.primitives.ciphers.aead import AESSIV
-
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage import envelope, names, paths
 from holdfast.storage.batch import Precondition
@@ -128,16 +126,31 @@ class Barrier:
         Raise InvalidArgument if the path is malformed or its key would exceed KEY_BYTES_MAX.
         """
         cipher = self._keyring.name_cipher()  # first, so that a closed barrier does not serve from its cache
-        cached = self._physical.get(path)
-        if cached is not None:
-            self._physical.move_to_end(path)
-            return cached
-        parent, _, name = path.rpartition("/")
-        if parent in self._physical:  # the parent is already validated
-            paths.check_name(name)
-        elif len(paths.split(path)[1]) * _SEGMENT_BYTES_MIN > KEY_BYTES_MAX:
+        cache = self._physical
+        if (key := cache.get(path)) is not None:
+            cache.move_to_end(path)
+            return key
+        if len(path) > KEY_BYTES_MAX or path.count("/") * _SEGMENT_BYTES_MIN > KEY_BYTES_MAX:
+            paths.split(path)  # a malformed path is reported as such
             raise _too_long()
-        return self._derive(cipher, path)
+        ancestor = path
+        while key is None and "/" in ancestor:
+            ancestor = ancestor.rpartition("/")[0]
+            key = cache.get(ancestor)
+        if key is None:
+            key = paths.split(ancestor)[0].value
+        else:
+            cache.move_to_end(ancestor)  # a cached path is already validated
+        for name in paths.names_of(path[len(ancestor) + 1 :]) if ancestor != path else ():
+            key += names.encrypt_segment(cipher, key, name)
+            if len(key) > KEY_BYTES_MAX:
+                raise _too_long()
+            ancestor = f"{ancestor}/{name}"
+            if len(ancestor) <= _CACHED_PATH_CHARS_MAX:
+                cache[ancestor] = key
+                if len(cache) > CACHED_PATHS_MAX:
+                    cache.popitem(last=False)
+        return key
 
     def segment(self, parent_key: bytes, name: str) -> bytes:
         """Encrypt one path component below a storage key, and return it with its length prefix. Raises
@@ -217,26 +230,6 @@ class Barrier:
         self._keyring.close()
         self._physical.clear()
         self._listed.clear()
-
-    def _derive(self, cipher: AESSIV, path: str) -> bytes:
-        """Derive the key of a validated path from its nearest cached ancestor."""
-        key = self._physical.get(path)
-        if key is not None:
-            self._physical.move_to_end(path)
-            return key
-        parent, _, name = path.rpartition("/")
-        if not parent:
-            key_class, _ = paths.split(path)
-            return key_class.value
-        parent_key = self._derive(cipher, parent)
-        key = parent_key + names.encrypt_segment(cipher, parent_key, name)
-        if len(key) > KEY_BYTES_MAX:
-            raise _too_long()
-        if len(path) <= _CACHED_PATH_CHARS_MAX:
-            self._physical[path] = key
-            if len(self._physical) > CACHED_PATHS_MAX:
-                self._physical.popitem(last=False)
-        return key
 
     def __repr__(self) -> str:
         return f"<Barrier {self._keyring!r}>"

@@ -115,8 +115,9 @@ class RocksStore:
 
     def get_all(self, keys: Sequence[bytes]) -> list[bytes | None]:
         self._check_usable()
-        for key in keys:
-            check_key(key)
+        if keys:
+            check_key(min(keys, key=len))
+            check_key(max(keys, key=len))
         try:
             values: Any = self._database.get(list(keys))
         except Exception as error:

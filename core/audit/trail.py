@@ -554,17 +554,13 @@ def _scrubbed(hasher: Hasher, data: dict[str, Any] | None, clear: Sequence[str])
         return data
     if type(data) is _Prehashed:
         return data["hashed"]
-    if StoredJson in map(type, data.values()):
-        data = {name: _load_stored(value) if type(value) is StoredJson else value for name, value in data.items()}
+    for name, value in tuple(data.items()):
+        if type(value) is StoredJson:  # with too many values, its text gets a single hash
+            data = {**data, name: value.text.decode() if has_many_values(value.text) else loads(value.text)}
     scrubbed = hasher.scrub(data)
     if not clear or not isinstance(scrubbed, dict):
         return scrubbed
     return {name: data[name] if name in clear else value for name, value in scrubbed.items()}
-
-
-def _load_stored(stored: StoredJson) -> Any:
-    """Parse stored data, or return its text for a single hash if it has too many values."""
-    return stored.text.decode() if has_many_values(stored.text) else loads(stored.text)
 
 
 def _scrub_unauthenticated(hasher: Hasher, data: dict[str, Any], clear: Sequence[str]) -> Any:

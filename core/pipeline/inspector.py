@@ -61,11 +61,6 @@ class Inspector:
         except HoldfastError:
             return DEFAULT_SETTINGS
 
-    def cached_http_settings(self) -> HttpSettings | None:
-        """Return the result of `get_http_settings` if it is cached."""
-        settings: HttpSettings | None = self.committer.cache.value((SETTINGS_PATH, decode_settings))
-        return settings
-
     async def is_vault_mode(self) -> bool:
         """Return whether the cluster is in Vault mode; False while the node is sealed."""
         try:

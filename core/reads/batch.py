@@ -28,9 +28,8 @@ from holdfast.storage.bulk_view import BulkView
 from holdfast.storage.inconsistency import SUSPECT_ERRORS
 from holdfast.storage.redacted import Redacted
 
-READS_MAX = 64
 BYTES_MAX = 128 * 1024
-"""The number of reads in a batch, and the size of their records. A batch does not yield to other tasks."""
+"""The size of the records of a batch, which is served without yielding to other tasks."""
 
 _READ = Operation.READ
 

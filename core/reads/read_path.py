@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from holdfast.common.tracebacks import drop_traceback
@@ -15,6 +15,7 @@ from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import add_lenient_fields
 from holdfast.core.reads.batch import BatchReader
+from holdfast.core.reads.batch_queue import BatchQueue
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.proto.errors import (
     AuditFailed,
@@ -28,6 +29,9 @@ from holdfast.proto.errors import (
 from holdfast.storage.transaction import Transaction
 
 Outcome = Response | HoldfastError
+
+Decline = Callable[[Iterable[int]], None]
+"""Receives the indexes of reads that a batch will not serve, so that they need not wait for it."""
 
 EVALUATIONS_MAX = 32
 """The number of reads of one message that are served before yielding to other tasks."""
@@ -54,18 +58,35 @@ class ReadPath:
     write: Callable[[Call], Awaitable[Response]]
     hand_over: Callable[[Call], Awaitable[Response]]
 
-    async def serve_batch(self, requests: Sequence[Request]) -> dict[int, Outcome]:
+    def __post_init__(self) -> None:
+        self._joined = BatchQueue(self._serve_joined)
+
+    async def serve_batch(self, requests: Mapping[int, Request], decline: Decline) -> dict[int, Outcome]:
         """Serve the ordinary reads of several clients. See `Core.read_batch`."""
+        if not self._needs_barrier(requests.values()):
+            return await self._serve_current(requests, decline)
+        waiting = {
+            index: request
+            for index, request in requests.items()
+            if request.consistency is not Consistency.STALE and self.batch.accepts(request)
+        }
+        decline(requests.keys() - waiting.keys())
+        if not waiting:
+            return {}
         try:
-            if self._needs_barrier(requests):
-                await self.intake.until_current(Deadline(SHARED_BARRIER_S))
+            await self.intake.until_current(Deadline(SHARED_BARRIER_S))
         except HoldfastError:
             return {}
+        return await self._serve_current(waiting, decline)
+
+    async def _serve_current(self, requests: Mapping[int, Request], decline: Decline) -> dict[int, Outcome]:
+        """Serve a batch after its read barrier."""
         while self.intake.consensus.overdue():  # noqa: ASYNC110 - yields to a heartbeat
             await asyncio.sleep(0)
         audit = BatchAudit()
-        responses = await self.batch.read(dict(enumerate(requests)), audit)
+        responses = await self.batch.read(requests, audit)
         audit.begin()
+        decline(requests.keys() - responses.keys())
         try:
             return await self._release(responses, audit)
         except HoldfastError as error:
@@ -77,6 +98,11 @@ class ReadPath:
         deadline = Deadline(requests[0].timeout_s)
         if self._needs_barrier(requests):
             await self.intake.until_current(deadline)
+        may_batch = kind is CallKind.CLIENT  # the others have been counted against the rate limits
+        if may_batch and len(requests) == 1:
+            if self.batch.accepts(requests[0]) and (outcome := await self._join_batch(requests[0])) is not None:
+                return [outcome]
+            may_batch = False
         audit = BatchAudit()
         outcomes: dict[int, Outcome] = {}
         try:
@@ -84,7 +110,7 @@ class ReadPath:
                 if first:
                     await asyncio.sleep(0)  # yield to other tasks
                 part = dict(enumerate(requests[first : first + EVALUATIONS_MAX], first))
-                if kind is CallKind.CLIENT:  # the others have been counted against the rate limits
+                if may_batch:
                     outcomes |= await self._read_together(part, deadline, audit)
                 for index, request in part.items():
                     if index not in outcomes:
@@ -94,7 +120,28 @@ class ReadPath:
         outcomes = await self._release(outcomes, audit)
         return [outcomes[index] for index in range(len(requests))]
 
-    def _needs_barrier(self, requests: Sequence[Request]) -> bool:
+    def _join_batch(self, request: Request) -> asyncio.Future[Outcome | None]:
+        """Queue a read that has passed its own read barrier. The result is None if it must be evaluated alone."""
+        future: asyncio.Future[Outcome | None] = asyncio.get_running_loop().create_future()
+        self._joined.put((request, future))
+        return future
+
+    async def _serve_joined(self, joined: Sequence[tuple[Request, asyncio.Future[Outcome | None]]]) -> None:
+        outcomes: dict[int, Outcome] = {}
+
+        def resume(indexes: Iterable[int]) -> None:
+            for index in indexes:
+                _, future = joined[index]
+                if not future.done():
+                    future.set_result(outcomes.get(index))
+
+        requests = {index: request for index, (request, _) in enumerate(joined)}
+        try:
+            outcomes = await self._serve_current(requests, resume)
+        finally:
+            resume(requests)
+
+    def _needs_barrier(self, requests: Iterable[Request]) -> bool:
         if self.intake.consensus.current():
             return False
         return any(request.consistency is not Consistency.STALE for request in requests)

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, Protocol, TypeVar
 
@@ -20,6 +20,7 @@ import structlog
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tracebacks import drop_traceback
+from holdfast.core.reads.read_path import Decline, Outcome
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import Limit
 from holdfast.gateways.asgi import Event, Receive, Send
@@ -144,6 +145,10 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True):
     stream_s: float | None = None
 
 
+ReadBatch = Callable[[Mapping[int, Request], Decline], Awaitable[Mapping[int, Outcome]]]
+"""`Core.read_batch`."""
+
+
 class Meter(Protocol):
     """Records metrics of calls."""
 
@@ -182,7 +187,7 @@ class Interceptor:
         self._stream_limit = _limit_of("streams", streams_max, usage.streams)
         self.limits = self._request_limit, self._stream_limit, self.intake.limit, self.outflow.limit
         self._loop = asyncio.get_running_loop()
-        self._running: dict[asyncio.Task[Any], tuple[float, float, Sequence[tuple[Entry, Call | Request]]]] = {}
+        self._running: dict[asyncio.Task[Any], tuple[float, float, Iterable[tuple[Entry, Call | Request]]]] = {}
         """The deadline and start time of each task, and the entry and metadata of its call or its batch of calls."""
         self._ended: dict[asyncio.Task[Any], HoldfastError] = {}
         self._sweeping = False
@@ -276,28 +281,37 @@ class Interceptor:
                 log.debug("call", method=entry.name, outcome=outcome, request_id=call_id)
 
     async def serve_batch(
-        self,
-        calls: Sequence[tuple[Entry, Request]],
-        read_batch: Callable[[Sequence[Request]], Awaitable[Mapping[int, Response | HoldfastError]]],
-    ) -> Mapping[int, Response | HoldfastError]:
+        self, calls: dict[int, tuple[Entry, Request]], read_batch: ReadBatch, decline: Decline
+    ) -> Mapping[int, Outcome]:
         """Run reads together, as `serve` runs one call. Those without an outcome are left to `serve`, uncounted."""
         if self._in_flight.total + len(calls) > self._in_flight_max:
             return {}
-        requests = [request for _, request in calls]
+
+        def remove(indexes: Iterable[int]) -> None:
+            for index in sorted(indexes):
+                del calls[index]
+                self._in_flight.add(-1)
+                decline((index,))
+
+        requests = {index: request for index, (_, request) in calls.items()}
         started = self._runtime.monotonic()
         task = asyncio.current_task(self._loop)
         assert task is not None
         self._in_flight.add(len(calls))
-        self._running[task] = started + max([request.timeout_s for request in requests]), started, calls
+        self._running[task] = (
+            started + max([request.timeout_s for request in requests.values()]),
+            started,
+            calls.values(),
+        )
         if not self._sweeping:
             self._sweep()
         try:
-            outcomes = await read_batch(requests)
+            outcomes = await read_batch(requests, remove)
         except asyncio.CancelledError:
             ended = self._ended.pop(task, None)
             if ended is None or task.uncancel():
                 raise
-            outcomes = dict.fromkeys(range(len(calls)), ended)
+            outcomes = dict.fromkeys(calls, ended)
         except Exception:
             log.exception("unexpected exception in a batch of reads")
             return {}

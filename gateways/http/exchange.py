@@ -70,7 +70,7 @@ class Exchange(ABC):
     """
 
     # The initial state is in class attributes, which cost nothing per request.
-    request_complete = response_started = response_complete = aborted = has_reply = False
+    request_complete = response_started = response_complete = aborted = False
     _end_delivered = _running = False
     _body: bytes | bytearray = b""
     _waiters: tuple[asyncio.Future[None], ...] = ()
@@ -93,7 +93,6 @@ class Exchange(ABC):
 
     def respond(self, reply: Reply) -> None:
         """End a request that a batch has taken. A task is needed only if the response must wait for the client."""
-        self.has_reply = True
         if not self.aborted and self._send_now(reply):
             self.response_started = self.response_complete = True
             self._finish()

@@ -56,7 +56,7 @@ from holdfast.proto.errors import (
     Unimplemented,
 )
 
-_NO_STORE = (b"cache-control", b"no-store")
+NO_STORE = (b"cache-control", b"no-store")
 
 HEALTH_PATH = "sys/health"
 UNSEAL_PATH, SEAL_STATUS_PATH = "sys/unseal", "sys/seal-status"
@@ -207,8 +207,8 @@ class VaultGateway:
 
 def response_headers(reply: VaultResponse) -> list[tuple[bytes, bytes]]:
     """Return all headers of a response."""
-    fields = [_NO_STORE, *reply.headers]
-    if reply.headers and _NO_STORE[0] in dict(reply.headers):  # a binary plugin's own choice
+    fields = [NO_STORE, *reply.headers]
+    if reply.headers and NO_STORE[0] in dict(reply.headers):  # a binary plugin's own choice
         del fields[0]
     if reply.status != 204:
         fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]

@@ -9,12 +9,12 @@ from holdfast.gateways.asgi import Reply, Scope
 from holdfast.gateways.common.call import request_of
 from holdfast.gateways.common.read_format import ReadFormat
 from holdfast.gateways.vault.errors import error_response
-from holdfast.gateways.vault.gateway import ENTRIES, call_from, response_headers
+from holdfast.gateways.vault.gateway import ENTRIES, NO_STORE, call_from, response_headers
 from holdfast.gateways.vault.requests import PREFIX, headers_of
-from holdfast.gateways.vault.responses import build_response
+from holdfast.gateways.vault.responses import JSON, build_response, encode_stored_version
 from holdfast.proto.errors import HoldfastError
 
-_SPECIAL_PATH = re.compile(rb"^/v1/sys/|auth/token/|[%\x80-\xff]")
+_SPECIAL_PATH = re.compile(rb"auth/token/|[%\x80-\xff]")
 """The gateway rewrites these paths or their responses. It also rewrites malformed paths, which no batch serves."""
 
 
@@ -31,7 +31,9 @@ def _parse(scope: Scope, body: bytes, call_id: str) -> Request | None:
 
 
 def _encode(request: Request, response: Response) -> Reply:
-    reply = build_response(response, request.operation, request.path, request.id)
+    if (body := encode_stored_version(response, request.id)) is not None:
+        return Reply(200, [NO_STORE, (b"content-type", JSON), (b"content-length", b"%d" % len(body))], body)
+    reply = build_response(response, request.operation, request.path, request.id)  # a worker has handed it over
     return Reply(reply.status, response_headers(reply), reply.body)
 
 

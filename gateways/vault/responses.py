@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from holdfast.core.request import Operation, Response
+from holdfast.core.request import Operation, Response, StoredJson
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.encoding import encode_envelope
 from holdfast.gateways.vault.differences import adapt_fields
@@ -29,6 +29,11 @@ class VaultResponse(NamedTuple):
 NO_CONTENT = VaultResponse(204)
 NOT_FOUND = VaultResponse(404, b'{"errors":[]}')
 """Vault's response for a path that holds nothing. Its clients distinguish that from a path without a route."""
+
+_STORED_VERSION = (
+    b'{"request_id":"%b","lease_id":"","renewable":false,"lease_duration":0,"data":{"data":%b,"metadata":%b},'
+    b'"wrap_info":null,"warnings":null,"auth":null,"mount_type":"%b"}\n'
+)
 
 _ACCESSORS = "auth/token/accessors"
 _DELETED = {"created_time", "custom_metadata", "deletion_time", "destroyed", "version"}
@@ -70,6 +75,15 @@ def build_response(response: Response, operation: Operation, path: str, request_
         if VAULT_MODE.get():
             envelope = adapt_envelope(envelope, path)
     return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
+
+
+def encode_stored_version(response: Response, request_id: str) -> bytes | None:
+    """Return the body of `build_response` for a response that has only a version of a secret as stored, else None."""
+    data = response.data
+    if data is None or type(stored := data.get("data")) is not StoredJson:
+        return None
+    metadata = msgspec.json.encode(data["metadata"])
+    return _STORED_VERSION % (request_id.encode(), stored.text, metadata, response.mount_type.encode())
 
 
 def _encode_headers(headers: tuple[tuple[str, str], ...]) -> tuple[tuple[bytes, bytes], ...]:

@@ -132,7 +132,10 @@ class Worker:
         self._relay = Relay(link)
         self._local = self._wire_gateways()
         self._ports = ClientPorts(
-            config, self._serve_call, self._metrics.limits, BatchedReads(self._core, self._interceptor)
+            config,
+            self._serve_call,
+            self._metrics.limits,
+            BatchedReads(self._core.read_batch, self._core.inspector, self._interceptor),
         )
         self._hints = NodeHints(accepts_batches=False, is_secondary=False, leader_address="", log_levels={})
         send_line = partial(asyncio.get_running_loop().call_soon_threadsafe, link.notify, "log_line")

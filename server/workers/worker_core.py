@@ -22,6 +22,7 @@ from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Forwarder
 from holdfast.core.plugin import Engine
 from holdfast.core.quotas.leases import LeaseQuotas
+from holdfast.core.reads.read_path import Decline
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, Sealed
@@ -95,7 +96,6 @@ class WorkerCore:
             on_authorized=clients.note,
         )
         self.inspector = self._core.inspector
-        self.is_batchable = self._core.is_batchable
         self._consensus.subscribe(self._applied)
         link.handlers["clear_caches"] = self._core.clear_caches
 
@@ -124,21 +124,16 @@ class WorkerCore:
             return await asyncio.gather(*map(self._hand_over_unaudited, requests, outcomes))
         return outcomes
 
-    async def read_batch(self, requests: Sequence[Request]) -> dict[int, Response | HoldfastError]:
+    async def read_batch(
+        self, requests: Mapping[int, Request], decline: Decline = lambda _: None
+    ) -> dict[int, Response | HoldfastError]:
         """Serve the reads of several clients like `Core.read_batch`."""
-        if self._audit.is_failing:
-            return {}
-        if all(request.consistency is Consistency.STALE for request in requests):
+        if all(request.consistency is Consistency.STALE for request in requests.values()):
             try:
                 await self.main.synchronize()
             except HoldfastError:
                 return {}
-        outcomes = await self._core.read_batch(requests)
-        return await self._hand_over_batch(requests, outcomes)
-
-    async def _hand_over_batch(
-        self, requests: Sequence[Request], outcomes: dict[int, Response | HoldfastError]
-    ) -> dict[int, Response | HoldfastError]:
+        outcomes = await self._core.read_batch(requests, decline)
         if not self._audit.is_failing:
             return outcomes
         retries = [self._hand_over_unaudited(requests[index], outcome) for index, outcome in outcomes.items()]

@@ -40,7 +40,7 @@ _CHECKS = {
     ("core/reads/read_path.py", "ReadPath.serve_batch"): [
         (
             "the_read_barrier",
-            "self._needs_barrier(requests)",
+            "self._needs_barrier(requests.values())",
             "False",
             f"{_UNIT}a_follower_sees_a_revocation_that_arrives_with_the_read_barrier",
         ),

@@ -81,6 +81,7 @@ class ReadFront:
             engines=engines,
         )
         core = self.node.core
+        self.read_batch = mock.Mock(wraps=core.read_batch)
         unused: Any = None
         self.interceptor = Interceptor(meter=self, runtime=dataclasses.replace(self.node.runtime, random_bytes=bytes))
         kv = KvService(core.handle, core.authenticate, core.read_all, unused)
@@ -101,7 +102,7 @@ class ReadFront:
                 settings=ListenerSettings(bind="", tls_disable=True, **settings),
                 reads=reads,
             )
-            for reads in (BatchedReads(core, self.interceptor), None)
+            for reads in (BatchedReads(self.read_batch, core.inspector, self.interceptor), None)
         )
 
     def call_done(self, method: str, outcome: str, seconds: float) -> None:

@@ -9,7 +9,7 @@ import pytest
 from support.read_front import PROTOCOLS, encode_get, read_front
 
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.reads.batch import READS_MAX
+from holdfast.core.reads.batch_queue import READS_MAX
 from holdfast.proto.errors import NoLeader, Unavailable
 
 each_protocol = pytest.mark.parametrize("protocol", PROTOCOLS)
@@ -165,14 +165,13 @@ async def test_batches_are_limited_and_excess_reads_take_the_general_path(monkey
     monkeypatch.setattr("holdfast.gateways.batched_reads.IN_FLIGHT_MAX", READS_MAX + 6)
     async with warm() as (front, read):
         front.device.open.clear()
-        with mock.patch.object(front.node.core, "read_batch", wraps=front.node.core.read_batch) as read_batch:
-            readings = asyncio.gather(*(read() for _ in range(READS_MAX + 9)))
-            while front.interceptor.in_flight < READS_MAX + 9:  # noqa: ASYNC110
-                await asyncio.sleep(0)
-            assert len(front.interceptor.describe_calls()) == READS_MAX + 9
-            front.device.open.set()
-            assert all(b"value-a" in result.body for result in await readings)
-        assert 1 < max(len(call.args[0]) for call in read_batch.call_args_list) <= READS_MAX
+        readings = asyncio.gather(*(read() for _ in range(READS_MAX + 9)))
+        while front.interceptor.in_flight < READS_MAX + 9:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        assert len(front.interceptor.describe_calls()) == READS_MAX + 9
+        front.device.open.set()
+        assert all(b"value-a" in result.body for result in await readings)
+        assert 1 < max(len(call.args[0]) for call in front.read_batch.call_args_list) <= READS_MAX
         await read()
         assert front.general_calls == 3
         assert front.interceptor.in_flight == 0
@@ -186,3 +185,15 @@ async def test_shutdown_ends_a_batch_that_does_not_finish():
         await front.interceptor.drain(0)
         assert (await reading).metrics == [("KvService/Get", "OUTCOME_UNKNOWN")]
         front.device.open.set()
+
+
+async def test_reads_that_a_batch_declines_do_not_wait_for_its_read_barrier():
+    async with warm() as (front, read):
+        passed = asyncio.Event()
+        with behind_the_leader(front, lambda **_: passed.wait()):
+            waiting = asyncio.ensure_future(read())
+            stale = asyncio.ensure_future(read("a", {"x-holdfast-consistency": "stale"}))
+            assert b"value-a" in (await stale).body
+            assert not waiting.done()
+            passed.set()
+            assert b"value-a" in (await waiting).body

@@ -68,7 +68,7 @@ async def test_a_batch_fetches_its_records_together_and_audits_each_read() -> No
         for n in range(10)
     ]
     with patch.object(node.consensus, "values", wraps=node.consensus.values) as fetch:
-        responses = await node.core.read_batch(requests)
+        responses = await node.core.read_batch(dict(enumerate(requests)))
     assert {n: text_of(response) for n, response in responses.items()} == {n: b'{"is":%d}' % n for n in range(9)}
     assert device.entries == [
         (kind, f"id{n}", f"secret/data/{n}") for n in range(9) for kind in ("request", "response")
@@ -87,7 +87,7 @@ async def test_batched_reads_are_audited_with_their_own_parameters() -> None:
         expected = [(await node.core.handle(request)).data for request in requests]
     expected_entries = device.entries[-8:]
     await node.core.handle(requests[0])
-    assert [response.data for response in (await node.core.read_batch(requests)).values()] == expected
+    assert [response.data for response in (await node.core.read_batch(dict(enumerate(requests)))).values()] == expected
     assert device.entries[-8:] == expected_entries
 
 

@@ -590,7 +590,7 @@ async def test_a_batch_waits_for_the_main_process(consistency: Consistency) -> N
         worker = rig.workers[0]
         await rig.ask("update", SECRET, value(1))
         await read(worker)
-        requests = [Request(operation=Operation.READ, path=SECRET, token=rig.token, consistency=consistency)]
+        requests = {0: Request(operation=Operation.READ, path=SECRET, token=rig.token, consistency=consistency)}
         assert await worker.core.read_batch(requests)
         with patch.object(worker.link, "call", side_effect=Sealed("the node is sealed")):
             assert not await worker.core.read_batch(requests)
@@ -606,6 +606,6 @@ async def test_a_batch_that_a_worker_cannot_audit_is_handed_over(tmp_path: Path)
             await read(worker)
         own.unlink()
         own.mkdir()
-        outcomes = await worker.core.read_batch([Request(operation=Operation.READ, path=SECRET, token=rig.token)])
+        outcomes = await worker.core.read_batch({0: Request(operation=Operation.READ, path=SECRET, token=rig.token)})
         assert outcomes[0].data["data"] == value(1)["data"]
     assert (tmp_path / "audit.log").read_text().count('"operation":"read"') == 2
