@@ -41,7 +41,7 @@ def outside_raft(counts: CallCounts) -> CallCounts:
 def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, CallCounts]:
     """Return the counts for each kind of read at the leader. Raises ServerError.
 
-    An uncached read is the first read of a secret, by a token that has read another secret in the same folder.
+    An uncached read is the first read of a secret since a restart, by a token that has read another in the same folder.
     """
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as name:
         directory = Path(name)
@@ -53,6 +53,7 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
             fleet = Fleet(cluster, size, sign_identities(size.tokens), seed=1)
             fleet.create_applications()
             fleet.write_secrets()
+            started.restart()  # writing a secret caches its encrypted names
             fleet.log_in()
             hot = read_secret(HOT, fleet.token)
             for _ in range(2):
