@@ -30,7 +30,7 @@ from holdfast.auth.common.ldap_config import (
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
-from holdfast.auth.common.ldap_search import Directory, Person, look_up
+from holdfast.auth.common.ldap_search import Directory, Person, look_up, try_directory
 from holdfast.auth.common.policy_mappings import POLICIES, is_normalized, policies_of
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.settings import Settings
@@ -54,6 +54,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.request import RawBody
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
@@ -134,6 +135,11 @@ class KerberosMethod:
     type = "kerberos"
     attention = (check_trusted("config/ldap", Groups, lambda groups: groups.directory.certificate),)
     sole_routes = ("config", "config/ldap", "groups", "groups/{name...}")
+
+    @property
+    def connection_probe(self) -> Probe:
+        """Tries the directory."""
+        return _GROUPS.probe(lambda config, until: try_directory(config.directory, until))
 
     def paths(self) -> Sequence[PathSpec]:
         login = login_path(_REJECTED, _login, _LOGIN, "Log in with a Kerberos ticket.")

@@ -44,7 +44,8 @@ from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.core.plugin.probes import Probe
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 _REJECTED = "the service account token is invalid or expired, or the role does not accept it"
 
@@ -161,6 +162,11 @@ class KubernetesMethod:
     attention = (check_trusted("config", Config, lambda config: config.kubernetes_ca_cert),)
     sole_routes = ("config", "role", "role/{role}")
 
+    @property
+    def connection_probe(self) -> Probe:
+        """Tries the API server."""
+        return _SETTINGS.probe(lambda config, _until: _try_api_server(config))
+
     def paths(self) -> Sequence[PathSpec]:
         return (
             _SETTINGS.spec(),
@@ -230,6 +236,18 @@ def _review(config: Config, token: str, audience: str) -> tuple[str, str, tuple[
             return ca_pem, pod_token, reviewed(host, ca_pem, pod_token, token, audience)
     reviewer = config.token_reviewer_jwt or token
     return ca_pem, reviewer, reviewed(host, ca_pem, reviewer, token, audience)
+
+
+def _try_api_server(config: Config) -> None:
+    """Request the review of an invalid token. Without token_reviewer_jwt, a denial also proves the connection."""
+    host = check_http_url(config.kubernetes_host, "kubernetes_host")
+    ca_pem = config.kubernetes_ca_cert
+    if not config.disable_local_ca_jwt:
+        ca_pem, _ = read_pod_credentials(host, ca_pem)
+    body = json.dumps({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": "preflight"}})
+    headers = [("Authorization", f"Bearer {config.token_reviewer_jwt}")] if config.token_reviewer_jwt else []
+    if not fetch_json(_WHO, f"{host.rstrip('/')}{_REVIEW}", ca_pem, body, headers, (401, 403)) and headers:
+        raise FailedPrecondition(f"{_WHO} rejected token_reviewer_jwt: replace it, or let it create token reviews")
 
 
 def _claims(token: str) -> Mapping[str, Any]:

@@ -24,7 +24,14 @@ from holdfast.auth.common.ldap_config import (
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
-from holdfast.auth.common.ldap_search import Directory, Person, authenticate_user, canonical_name, set_bind_password
+from holdfast.auth.common.ldap_search import (
+    Directory,
+    Person,
+    authenticate_user,
+    canonical_name,
+    set_bind_password,
+    try_directory,
+)
 from holdfast.auth.common.policy_mappings import (
     NAME,
     POLICIES,
@@ -60,6 +67,7 @@ from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, ROTATION_FIELDS, EnginePresentation
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import SideEffectContext, Threads
 from holdfast.proto.errors import FailedPrecondition
@@ -124,6 +132,11 @@ class LdapMethod:
 
     def __init__(self) -> None:
         self._threads = Threads()
+
+    @property
+    def connection_probe(self) -> Probe:
+        """Tries the directory."""
+        return _SETTINGS.probe(lambda config, until: try_directory(config.directory, until))
 
     def paths(self) -> Sequence[PathSpec]:
         return (

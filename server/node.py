@@ -120,6 +120,7 @@ from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
 from holdfast.server.sys.capacity import capacity_mount
 from holdfast.server.sys.drill import DrillPaths
+from holdfast.server.sys.import_preflight import PreflightPaths
 from holdfast.server.sys.inconsistencies import InconsistencyPaths
 from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
@@ -627,6 +628,9 @@ class Node:
                 self._describe_calls,
                 self._like_vault,
                 self._workers.follow_log,
+            ).mounts(),
+            *PreflightPaths(
+                self._raft, self._network, self._barrier, self._plugins, self._plugin_host.settings, runtime
             ).mounts(),
             capacity_mount(self._config.node_id, self._read_limits),
             *self._versions.mounts(),

@@ -21,6 +21,7 @@ from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected
+from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
@@ -273,6 +274,11 @@ def _query_server(
 def _connected(directory: Directory, url: str, *, read_only: bool = True) -> AbstractContextManager[Any]:
     timeout_s = min(directory.request_timeout or WAITS_S, WAITS_S)
     return connected(directory, url, timeout_s, binds_user_first=not directory.searches, read_only=read_only)
+
+
+def try_directory(directory: Directory, until: Deadline) -> None:
+    """Connect to every server, and bind as the search account if there is one."""
+    try_servers(directory, directory.binddn, directory.bindpass, until)
 
 
 def set_bind_password(directory: Directory, until: Deadline) -> None:

@@ -15,7 +15,9 @@ from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.helpers.token_params import token_risks
 from holdfast.core.plugin.presentation import Presentation
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import decoded, find
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 T = TypeVar("T")
@@ -90,6 +92,15 @@ class Settings(Generic[T]):
         if self._deletes:
             operations[Operation.DELETE] = OperationSpec(self._delete, "Delete the auth method's configuration.")
         return PathSpec(self._path, operations, self._help, null_clears=True)
+
+    def probe(self, connect: Callable[[T, Deadline], None]) -> Probe:
+        """Return a probe that validates a configuration as a write does, and runs `connect` with it in a thread."""
+
+        async def run(ctx: HandlerContext, view: StorageView, until: Deadline) -> None:
+            await self._write(ctx, view)
+            await ctx.compute(connect, await self.load(view), until)
+
+        return Probe(self.spec().operations[Operation.UPDATE].fields, run)
 
     async def find(self, view: StorageView) -> T | None:
         """Return the auth method's stored configuration, or the default."""

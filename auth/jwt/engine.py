@@ -49,6 +49,7 @@ from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
 from holdfast.proto.errors import InvalidArgument
 
@@ -100,6 +101,11 @@ class JwtMethod:
     presentation = EnginePresentation(response_fields=unmasked("accepted reason"))
     attention = (check_trusted("config", key_source.Config, lambda config: config.ca_pem),)
     sole_routes = ("config", "explain/{role}", "role", "role/{role}")
+
+    @property
+    def connection_probe(self) -> Probe:
+        """Fetches the issuer's keys, which a write of the configuration already does."""
+        return _SETTINGS.probe(lambda _config, _until: None)
 
     def paths(self) -> Sequence[PathSpec]:
         return (

@@ -97,7 +97,7 @@ class ImportEngine:
             if not _SHA256.fullmatch(ctx.data["digest"]):
                 raise InvalidArgument("digest must be 64 lowercase hexadecimal digits", field="digest")
             (await txn.feature_level()).require(FeatureLevel.V0_3, "importing a snapshot")
-            if content := await _find_content(txn):
+            if content := await find_content(txn):
                 raise FailedPrecondition(
                     f"a snapshot can be imported only into an empty cluster, and this cluster has {content}:"
                     " remove them, or initialize a new cluster"
@@ -165,7 +165,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
     return _to_response(await import_state(view))
 
 
-async def _find_content(txn: Transaction) -> str:
+async def find_content(txn: Transaction) -> str:
     """Name the first kind of data that makes the cluster unfit for an import, or return "".
 
     Such data would combine with the imported data: an existing token would gain the imported policy of the same name.

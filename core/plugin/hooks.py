@@ -16,6 +16,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.restrictions import Restriction
 from holdfast.core.plugin.usage import UsageReport
 from holdfast.core.request import Login, NewLease
@@ -70,6 +71,8 @@ class Hooks:
 
     attention: Sequence[RecordCheck] = ()
     """See `attention.py`."""
+    connection_probe: Probe | None = None
+    """See `probes.py`."""
     deferrable_folder: str = ""
     """The storage folder whose new records a performance secondary may send to its primary later."""
     renew_login: Callable[[HandlerContext, Any], _Async[Login | None]] | None = None

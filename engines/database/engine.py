@@ -55,6 +55,7 @@ from holdfast.core.plugin.presentation import (
     masked,
     unmasked,
 )
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
 from holdfast.engines.database import credentials, unused_details
 from holdfast.engines.database.binary import configs as binary_configs
@@ -341,6 +342,7 @@ class DatabaseEngine:
         self._configs = _Connections(self._connections)
         self._root = RootPassword(self._connections)
         self._static = StaticRoles(self._connections)
+        self.connection_probe = Probe(_IMPORTED_CONFIG, self._probe)
         self.attention = (
             self._static.attention,
             self._root.attention,
@@ -434,6 +436,13 @@ class DatabaseEngine:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
         self._root.adopt(view, ctx.fields["name"], await self._build_config(ctx, view, None), ctx.now.timestamp())
         return Response()
+
+    async def _probe(self, ctx: HandlerContext, view: StorageView, until: Deadline) -> None:
+        """Log in with the current password only, because a second one would be a second attempt."""
+        config = await self._build_config(ctx, view, None)
+        if config.binary is not None:
+            raise InvalidArgument("a preflight initializes no binary plugin: try its handshake", field="plugin_name")
+        await self._connections.verify(msgspec.structs.replace(config, next_password=""), until)
 
     async def _build_config(self, ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
         """Apply the request's parameters to a stored connection, if any, and validate the result."""

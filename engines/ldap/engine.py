@@ -37,6 +37,7 @@ from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.ldap import (
     updated_endpoint,
 )
+from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -49,6 +50,7 @@ from holdfast.core.plugin.presentation import (
     masked,
     unmasked,
 )
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
 from holdfast.engines.ldap import ldif
@@ -127,6 +129,7 @@ class LdapEngine:
         self._root = RootRotation(CONFIG, Config, self._set_root)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)
+        self.connection_probe = Probe(parameters(Config), self._probe)
         self.attention = (
             self._static.attention,
             self._root.attention(CONFIG),
@@ -216,6 +219,12 @@ class LdapEngine:
         warnings = insecure.accept(config.risks())
         save(view, f"{CONFIG}/{ROOT}", config)
         return Response(warnings=warnings)
+
+    async def _probe(self, ctx: HandlerContext, view: StorageView, until: Deadline) -> None:
+        await self.write_config(ctx, view)
+        config = await find(view, f"{CONFIG}/{ROOT}", Config)
+        assert config is not None
+        await self._threads(try_servers, config, config.bind_name, config.password, until)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings and retained connections."""

@@ -38,8 +38,9 @@ from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
+from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -135,6 +136,7 @@ class RabbitmqEngine:
     def __init__(self, broker: RabbitmqClient | None = None) -> None:
         self._broker = broker or RabbitmqClient()
         self._threads = Threads()
+        self.connection_probe = Probe(_CONNECTION, self._probe)
 
     def paths(self) -> Sequence[PathSpec]:
         return (
@@ -192,6 +194,11 @@ class RabbitmqEngine:
             save(view, CONNECTION, connection)
 
         return Response(act=SideEffect(do=do, record=record), warnings=warnings)
+
+    async def _probe(self, ctx: HandlerContext, _view: StorageView, until: Deadline) -> None:
+        connection = Connection(**{name: value for name, value in ctx.data.items() if name != "verify_connection"})
+        check_http_url(connection.connection_uri, "connection_uri")
+        await self._threads(self._broker.check, connection, until)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings."""

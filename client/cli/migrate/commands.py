@@ -12,6 +12,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.migrate.cutover import activate, verify
+from holdfast.client.cli.migrate.preflight import preflight
 from holdfast.client.cli.migrate.rehearse import rehearse
 from holdfast.client.cli.migrate.replay import replay
 from holdfast.client.cli.migrate.rollback import deactivate, rollback
@@ -46,6 +47,7 @@ def migrate() -> None:
 
 
 migrate.add_command(rehearse)
+migrate.add_command(preflight)
 migrate.add_command(vault_snapshot)
 migrate.add_command(verify)
 migrate.add_command(replay)

@@ -79,6 +79,7 @@ def verify(
 
     With -snapshot, which needs Vault's unseal keys, the cluster is compared with the snapshot in bulk. A second
     snapshot shows whether Vault has changed since, and only a sample of the secrets and tokens is read from Vault.
+    Each node also completes the handshake of each plugin that is in use.
 
     The VAULT_* variables describe Vault, and the HOLDFAST_* variables describe the cluster. Both need a root token.
 
@@ -101,7 +102,7 @@ def verify(
     with ExitStack() as stack:
         stack.callback(line.end)
         vault = stack.enter_context(connect_to_vault(app, source, line))
-        client = stack.enter_context(app.without_vault_variables().quiet_client())
+        client = stack.enter_context(snapshot.connect(app) if file else app.without_vault_variables().quiet_client())
         barrier = None
         if file is not None:
             stream = stack.enter_context(snapshot.open_file(file))
@@ -139,6 +140,7 @@ def run_verification(
     consul: JsonApi | None = None,
 ) -> Result:
     """Compare a cluster with Vault, by way of the imported snapshot if there is one."""
+    from holdfast.client.migration.preflight.attempts import check_imported_plugins
     from holdfast.client.migration.verification import checks
 
     def show_progress(done: int) -> None:
@@ -146,7 +148,11 @@ def run_verification(
 
     if barrier is None:
         return checks.verify_live(client, vault, concurrency=concurrency, progress=show_progress)
-    return checks.verify_cutover(barrier, client, vault, consul=consul, concurrency=concurrency, progress=show_progress)
+    result = checks.verify_cutover(
+        barrier, client, vault, consul=consul, concurrency=concurrency, progress=show_progress
+    )
+    result.differences.extend(check_imported_plugins(client, barrier))
+    return result
 
 
 def describe_result(result: Result, *, with_snapshot: bool) -> tuple[dict[str, Any], str]:
@@ -162,8 +168,8 @@ def describe_result(result: Result, *, with_snapshot: bool) -> tuple[dict[str, A
     parts = (
         table(("Kind", "Compared"), [(kind, f"{count:,}") for kind, count in sorted(result.compared.items())]),
         "\n".join(("Not compared:", *(f"  {item}" for item in not_compared))),
-        _format_differences("Reported by the import", result.reported),
-        _format_differences("Differences", result.differences) or "No differences were found.",
+        format_differences("Reported by the import", result.reported),
+        format_differences("Differences", result.differences) or "No differences were found.",
     )
     return facts, "\n\n".join(filter(None, parts))
 
@@ -209,7 +215,8 @@ def _as_json(difference: Finding) -> dict[str, str]:
     return {"kind": difference.kind, "name": difference.name, "problem": difference.reason}
 
 
-def _format_differences(title: str, differences: Sequence[Finding]) -> str:
+def format_differences(title: str, differences: Sequence[Finding]) -> str:
+    """Return a titled list, or "" if it would be empty."""
     from holdfast.client.cli.migrate.output import LINES_MAX
 
     lines = [f"  {item.kind} {plain(item.name)}: {plain(item.reason)}" for item in differences[:LINES_MAX]]

@@ -6,6 +6,7 @@ import html
 from collections.abc import Iterable, Sequence
 
 import holdfast
+from holdfast.client.cli.migrate.snapshot_output import describe_origin
 from holdfast.client.cli.output import plain
 from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application
 from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, TITLES, Finding, Level, Report
@@ -34,7 +35,7 @@ _PAGE = """<!doctype html>
 <title>Migration rehearsal</title>
 <style>{style}</style>
 <h1>Migration rehearsal</h1>
-<small>Holdfast {version}. Snapshot at Raft index {index:,}, with the digest {digest}.</small>
+<small>Holdfast {version}. Snapshot {origin}, with the digest {digest}.</small>
 <p class="verdict {state}">{verdict}</p>
 <table><tr><th>{columns}</tr>
 {applications}</table>
@@ -55,7 +56,7 @@ def as_html(report: Report) -> str:
     return _PAGE.format(
         style=_STYLE,
         version=holdfast.__version__,
-        index=report.raft_index,
+        origin=describe_origin(report.raft_index),
         digest=_escape(report.digest),
         state="ready" if report.is_ready else "difference",
         verdict=report.verdict,

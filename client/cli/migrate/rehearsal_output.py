@@ -11,6 +11,7 @@ import holdfast
 from holdfast.client.cli.migrate.acceptance import format_line, one_line
 from holdfast.client.cli.migrate.output import LINES_MAX
 from holdfast.client.cli.migrate.rehearsal_html import as_html
+from holdfast.client.cli.migrate.snapshot_output import describe_origin
 from holdfast.client.cli.output import table, to_json
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application, Status
@@ -49,7 +50,7 @@ def as_text(report: Report, findings_max: int | None = LINES_MAX) -> str:
     """Format the report, with the most severe findings and the verdict last, where a terminal shows them."""
     rows = [(check.name, f"{check.seconds:.1f} s", check.summary) for check in report.checks]
     parts = [
-        f"Rehearsal of the snapshot at Raft index {report.raft_index:,}",
+        f"Rehearsal of the snapshot {describe_origin(report.raft_index)}",
         _format_applications(report.applications, findings_max),
         table(("Check", "Time", "Examined"), rows),
         f"Accepted IDs that match nothing: {', '.join(report.unused_ids)}" if report.unused_ids else "",

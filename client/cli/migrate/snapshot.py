@@ -124,7 +124,7 @@ def vault_snapshot(
     with ExitStack() as stack:
         stack.callback(line.end)
         stream = stack.enter_context(open_file(file))
-        client = None if dry_run else stack.enter_context(_connect(app))
+        client = None if dry_run else stack.enter_context(connect(app))
         plugins = {} if client is None else importer.check_cluster(client)  # before several people enter their keys
         vault = stack.enter_context(cutover.connect_to_vault(app, "", line)) if verify else None
         barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line))
@@ -206,7 +206,7 @@ def open_file(file: Path) -> IO[bytes]:
         raise LocalError(f"cannot read {file}: {error.strerror}.") from None
 
 
-def _connect(app: App) -> Client:
+def connect(app: App) -> Client:
     """Return a client that ignores Vault's variables, which usually still name the source."""
     timeout = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
     return app.without_vault_variables().quiet_client(**timeout)

@@ -89,7 +89,8 @@ class Connection:
         except (TimeoutError, ValueError):
             raise FailedPrecondition(
                 f"the plug-in {self.entry.name} exited or did not complete its handshake: check that it is a Vault"
-                f" {self.entry.kind} plug-in for this platform, and set plugin_log_output to see its output"
+                f" {self.entry.kind} plug-in for this platform that does not use the older plugin protocol (version 4"
+                " or earlier), and set plugin_log_output to see its output"
             ) from None
         except OSError as error:
             raise FailedPrecondition(

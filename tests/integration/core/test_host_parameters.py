@@ -43,7 +43,7 @@ REVIEWED = {
         sys/auth:plugin_version sys/mounts:plugin_version database:plugin_version
     """,
     "checked against the node's plugin settings (core/plugin/binary/process.py)": """
-        sys/plugins:args sys/plugins:command sys/plugins:sha256
+        sys/plugins:args sys/plugins:command sys/plugins:sha256 sys/import:command sys/import:sha256
     """,
     "an HTTP URL": """
         auth/aws:endpoint auth/aws:iam_endpoint auth/aws:sts_endpoint auth/azure:jwks_url
