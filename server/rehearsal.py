@@ -66,7 +66,7 @@ async def _run(folder: Path, vault_config: Path | None, plugin_directory: str) -
         },
         "limits": {
             "data_bytes": json_codec.DATA_BYTES_MAX,
-            "batch_bytes": json_codec.DATA_BYTES_MAX,
+            "batch_bytes": json_codec.BATCH_BYTES_MAX,
             "batch_items": batches.ITEMS_MAX,
             "depth": json_codec.DEPTH_MAX,
         },

@@ -27,6 +27,7 @@ from holdfast.auth.common.rejections import LoginRejected, check_network, login_
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
+from holdfast.common.migration.notes import UNUSABLE_CA
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import (
     Boolean,
@@ -283,7 +284,7 @@ def _check_role(role: Role) -> Sequence[str]:
         warnings += ("the role lacks this certificate's CA, which verifies CRLs and OCSP responses: append the CA",)
     elif chains.is_authority(first):
         defects = map(chains.find_defect, filter(chains.is_authority, (first, *others)))
-        warnings += tuple(f"a CA of the role verifies no login, because {why}: replace it" for why in defects if why)
+        warnings += tuple(f"{UNUSABLE_CA}, because {why}: replace it" for why in defects if why)
     return warnings
 
 

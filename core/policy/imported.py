@@ -14,6 +14,7 @@ from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
 from holdfast.common.hcl import HclError, Item, parse
+from holdfast.common.migration.notes import ENFORCED_RULE
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import (
     Boolean,
@@ -74,7 +75,7 @@ def _new_restrictions(rules: Sequence[Rule]) -> Iterator[str]:
     for key, lines in lines_by_key.items():
         if lines:
             yield (
-                f"Holdfast enforces {key}, which Vault's Community Edition ignores (lines:"
+                f"{ENFORCED_RULE} {key}, which Vault's Community Edition ignores (lines:"
                 f" {', '.join(map(str, lines))}): remove it, or prepare the clients of these rules"
             )
 

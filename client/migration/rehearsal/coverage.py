@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from holdfast.client.migration.replay.comparison import Observation
+from holdfast.client.migration.replay.entries import Verdict
 from holdfast.client.migration.replay.report import UNKNOWN
 
 GROUPS_MAX = 100_000
@@ -142,6 +143,8 @@ class Coverage:
 def _classify(seen: Observation) -> Outcome:
     if seen.kind:
         return Outcome(Status.NOT_COVERED if seen.kind == UNKNOWN else Status.DIFFERENT, seen.detail)
+    if seen.entry.call.batch and seen.entry.verdict is Verdict.SERVED and not seen.decision.is_public:
+        return Outcome(Status.DIFFERENT, "its batch token is denied until the application logs in again")
     if seen.decision.ttl_s is not None:
         return Outcome(Status.EXECUTED)
     return Outcome(Status.AUTHORIZED, "the request was not repeated")

@@ -31,7 +31,9 @@ from holdfast.client.migration.snapshot.report import Finding as ImportFinding
 from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.snapshot.seals import SealConfig
 from holdfast.client.migration.snapshot.translators.catalog import FILE_KIND
+from holdfast.client.migration.snapshot.translators.oidc import read_api_addr
 from holdfast.client.migration.verification.checks import verify_snapshot
+from holdfast.common.migration.notes import STRICTER_THAN_VAULT
 from holdfast.proto.errors import FailedPrecondition
 
 IMPORT, VERIFICATION = "import", "verification"
@@ -80,17 +82,11 @@ def rehearse(
     run(logs.REPLAY, logs.check_logs(node.client, audit_logs, progress, coverage, node.limits))
     # The remaining checks write to the node.
     run(TEMPLATES, _counting(lambda counts: check_templates(node.client, unlocked, counts)))
-    system = node.system._replace(api_addr=_read_api_addr(namespaces[0].records))
+    system = node.system._replace(api_addr=read_api_addr(namespaces[0].records))
     run(EXECUTION, execute(node.api, system, unlocked, coverage))
     report.applications = coverage.list_applications()
     report.roles = coverage.roles
     return report
-
-
-def _read_api_addr(records: Records) -> str:
-    """Return the address that Vault's active node advertised, or "" if the snapshot does not tell."""
-    addresses = {records.peek_field(f"core/leader/{name}", "redirect_addr") for name in records.names("core/leader/")}
-    return str(addresses.pop() or "") if len(addresses) == 1 else ""
 
 
 def _counting(check: Callable[[Counter[str]], Iterator[Finding]]) -> _Check:
@@ -123,7 +119,8 @@ def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) 
 
 
 def _from_import(finding: ImportFinding) -> Finding:
-    level = Level.NOTE if finding.severity is Severity.NOTE else Level.DIFFERENCE
+    is_note = finding.severity is Severity.NOTE and not finding.reason.startswith(STRICTER_THAN_VAULT)
+    level = Level.NOTE if is_note else Level.DIFFERENCE
     name = accepted.stable_name(finding)
     subject, fix = f"{finding.kind} {name}".strip(), _IMPORT_FIXES[finding.severity]
     examples = () if name == finding.name else (finding.name,)

@@ -12,6 +12,7 @@ from typing import Any
 from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields, parse_time
+from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _CONFIG = "oidc_tokens/config/"
@@ -46,11 +47,15 @@ def _has_provider_without_issuer(scope: Scope) -> bool:
     return any(records.names("oidc_provider/client/")) and not all(issuers)
 
 
+def read_api_addr(records: Records) -> str:
+    """Return the address that Vault's active node advertised, or "" if the snapshot does not tell."""
+    addresses = {records.peek_field(_LEADERS + name, "redirect_addr") for name in records.names(_LEADERS)}
+    return str(addresses.pop() or "") if len(addresses) == 1 else ""
+
+
 def _translate_address(scope: Scope) -> Iterator[Step]:
     """Yield the step that keeps Vault's default issuer: the `api_addr` that its active node advertised."""
-    records = scope.namespaces[0].records
-    addresses = {records.peek_field(_LEADERS + name, "redirect_addr") for name in records.names(_LEADERS)}
-    if len(addresses) != 1 or not (address := addresses.pop()):
+    if not (address := read_api_addr(scope.namespaces[0].records)):
         scope.note("OIDC issuer", "oidc/config", rules.NEW_ISSUER)
         return
     yield scope.step("OIDC issuer", "oidc/config", "import/oidc/address", {"address": address}, counted=False)

@@ -78,7 +78,7 @@ def fill(vault: RaftVault) -> None:
     vault.write(f"pki/issuer/{imported['imported_issuers'][0]}", issuer_name="short")
     vault.write("ssh/config/ca", key_type="ed25519")
     vault.write("identity/oidc/key/workload", allowed_client_ids="*", algorithm="ES256")
-    vault.write("identity/oidc/config", issuer="https://secrets.example")
+    vault.write("sys/policies/acl/mfa", policy='path "kv/*" { capabilities = ["read"]\n mfa_methods = ["totp"] }')
     vault.write("kv/app", password="secret")
     for path, settings in ROLES.items():
         vault.write(path, **settings)
@@ -90,6 +90,8 @@ def send_requests(vault: RaftVault, log: Path) -> None:
     vault.write("sys/audit/file", type="file", options={"file_path": str(log)})
     vault.call("POST", "pki/issue/any", {"common_name": "a.example"}, token=tokens["web"])
     vault.read("kv/app", token=tokens["web"])
+    job = vault.write("auth/token/create", policies=["web"], type="batch")["auth"]
+    vault.read("kv/app", token=job["client_token"])
     vault.call("POST", "kv/app", {"password": "new"}, token=tokens["writer"])
     path = "transit/encrypt/aes256-gcm96"
     vault.call("POST", path, {"batch_input": [{"plaintext": "YQ=="}] * 600}, token=tokens["batch"])
@@ -140,15 +142,17 @@ def test_each_application_has_the_status_of_its_weakest_request(rehearsal: Simpl
     expected = {
         "token-web": "executed",
         "token-writer": "authorized",
+        "tokens with the policies default, web": "authorized",
         "token-batch": "not_covered",
         "auth/approle/role/app": "not_covered",
     }
     assert {name: statuses[name] for name in expected} == expected
 
 
-def test_oversized_request_is_a_difference_and_raw_access_by_root_is_not(rehearsal: SimpleNamespace) -> None:
-    [difference] = [item for item in rehearsal.report["findings"] if item["level"] == "difference"]
-    assert (difference["subject"], "is larger than" in difference["problem"]) == ("token-measured", True)
+def test_large_request_and_stricter_rule_are_differences_but_raw_access_is_not(rehearsal: SimpleNamespace) -> None:
+    found = {item["subject"]: item["problem"] for item in rehearsal.report["findings"] if item["level"] == "difference"}
+    assert found.keys() == {"token-measured", "policy mfa", "tokens with the policies default, web"}
+    assert "is larger than 2,097,152 bytes" in found["token-measured"]
 
 
 def test_other_lifetimes_issuers_chains_and_keys_are_differences(rehearsal: SimpleNamespace) -> None:
