@@ -68,7 +68,7 @@ def compare_imported(
         problems = [
             f"{path} ({subject}): {found!s:.400}"
             for path, subject in subjects.items()
-            if (found := _compare(vault, cluster, path))
+            if (found := compare_object(vault, cluster, path))
         ]
         if problems:
             pytest.fail("\n".join([*problems, ended.out, ended.err]), pytrace=False)
@@ -119,7 +119,8 @@ def _read_credentials(vault: Api, path: str) -> dict[str, object]:
     return {f"stored {name}": value for name, value in record.items() if _CREDENTIAL.search(name)}
 
 
-def _compare(vault: Api, cluster: Api, path: str) -> object:
+def compare_object(vault: Api, cluster: Api, path: str) -> object:
+    """Return the differences between the reads of an object; a false value if there are none."""
     if path.startswith("sys/loggers"):
         return None  # a log level belongs to the process, so no snapshot has it
     if vault.request("GET", path).status_code != 200:
@@ -156,18 +157,19 @@ class SampleWriter:
             below = own.path or path.removeprefix(f"{cases.mount}/")
             if below.endswith(f"/{NAME}") and not (own.keep or own.read):
                 if (key := (cases.mount, cases.paths, action)) not in self._shared:
-                    self._shared[key] = self._mount(cases)
+                    self._shared[key] = self.mount(cases)
                 mount, below = self._shared[key], f"{below}{next(self._numbers)}"
             elif cases.mount in BUILT_IN and action == "cleared":
                 continue  # there is only one such object, and it would be cleared entirely
             else:
-                mount = self._mount(cases)
+                mount = self.mount(cases)
             response = self._vault.request("POST", f"{mount}/{below}", setting)
             assert response.ok or cases.mount in BUILT_IN, f"Vault rejects {name} at {path}: {response.text}"
             if response.ok and (action == "set" or self._vault.request("POST", f"{mount}/{below}", clearing).ok):
                 yield f"{mount}/{own.read or below}", f"{name} {action}"
 
-    def _mount(self, cases: MountCases) -> str:
+    def mount(self, cases: MountCases) -> str:
+        """Return a new mount with the setup of its cases, or the built-in one."""
         mount = cases.mount
         if mount not in BUILT_IN:
             mount = f"{mount}-{next(self._numbers)}"

@@ -263,3 +263,11 @@ async def test_values_are_hashed_only_with_imported_salts() -> None:
         await node.ask("update", "sys/import/dry-run/salt", {"salt": "pepper"})
     expected = [[hmac.digest(b"pepper", value, "sha256").hex()] for value in (b"a", b"")]
     assert await node.ask("update", "sys/import/dry-run/hashes", values) == {"hashes": expected}
+
+
+async def test_head_and_a_trailing_slash_are_decided_as_over_http() -> None:
+    node = await imported()
+    await put_policy(node, 'path "kv/data/a/*" { capabilities = ["read"] }')
+    requests = [("read", "kv/data/a/"), ("read", "kv/data/a"), ("read", "kv/data/a/b"), ("header", "kv/data/a/b")]
+    outcomes = [(await decide(node, *request, policies=["app"]))["outcome"] for request in requests]
+    assert outcomes == ["allowed", "denied", "allowed", "denied"]
