@@ -102,9 +102,16 @@ class Core:
         on_authorized: OnAuthorized = lambda _token, _now: None,
         on_acme_order: OnAcmeOrder = lambda *_: None,
     ) -> None:
-        self._node_id, self._consensus, self._barrier, self._runtime = node_id, consensus, barrier, runtime
-        self._plugins, self._guards, self._settings = plugins, guards, settings
-        self._on_clear, self._on_authorized, self._on_acme_order = on_clear, on_authorized, on_acme_order
+        self._node_id = node_id
+        self._consensus = consensus
+        self._barrier = barrier
+        self._runtime = runtime
+        self._plugins = plugins
+        self._guards = guards
+        self._settings = settings
+        self._on_clear = on_clear
+        self._on_authorized = on_authorized
+        self._on_acme_order = on_acme_order
         self._in_flight = 0
         self._shield = Shield(runtime.on_fatal)
 
@@ -123,7 +130,8 @@ class Core:
         guards.limits.add(self._slots.share)
 
     def _build_intake(self, audit: AuditSource, *, in_worker: bool) -> None:
-        guards, limits = self._guards, self._settings.limits
+        guards = self._guards
+        limits = self._settings.limits
         self._cache = RecordCache(budget_bytes=self._settings.cache_bytes)
         self._consensus.subscribe(self._cache.applied)
         self.write_queues = guards.write_queues or RecordQueues(limits)
@@ -145,8 +153,11 @@ class Core:
         )
 
     def _build_admission(self) -> None:
-        guards, settings, runtime = self._guards, self._settings, self._runtime
-        stored, batch = StoredPolicies(), BatchTokens(self._gate)
+        guards = self._guards
+        settings = self._settings
+        runtime = self._runtime
+        stored = StoredPolicies()
+        batch = BatchTokens(self._gate)
         self._router = build_router(self._plugins, guards, self._intake, stored, batch)
         effects = EffectGuard(self._router, guards.policy or stored, guards.network, runtime)
         contexts = Contexts(effects, runtime, settings.longest_ttl_s, settings.default_ttl_s, settings.api_url)
@@ -166,7 +177,9 @@ class Core:
         )
 
     def _build_write_stages(self) -> None:
-        guards, committer, admission = self._guards, self._committer, self._admission
+        guards = self._guards
+        committer = self._committer
+        admission = self._admission
         side_effects = SideEffectRunner(committer, guards.check_side_effects)
         token_locks = committer.limits.new_write_locks("token_locks")
         guards.limits.add(*side_effects.limits, token_locks.limit)
@@ -185,13 +198,25 @@ class Core:
         )
 
     def _build_dispatcher(self, forwarder: Forwarder, submitter: Submitter | None, main: MainProcess | None) -> None:
-        intake, local = self._intake, WritePath(self._stages, self._committer)
+        intake = self._intake
+        local = WritePath(self._stages, self._committer)
         receiver = BatchReceiver(intake, local.locks, self._guards.check_disk_space)
         self._guards.limits.add(self._committer.logins.limit)
         if main is None:
             self._guards.limits.add(local.locks.limit, self.write_queues.limit, receiver.limit)
         self.leader_link = link = LeaderLink(intake, forwarder, submitter, receiver)
-        committer = RemoteCommitter(**vars(self._committer), node_id=self._node_id, upstream=main or link)
+        committer = RemoteCommitter(
+            consensus=self._consensus,
+            gate=self._gate,
+            cache=self._cache,
+            runtime=self._runtime,
+            limits=self._settings.limits,
+            queues=self.write_queues,
+            check_fence=self._guards.check_fence,
+            logins=self._committer.logins,
+            node_id=self._node_id,
+            upstream=main or link,
+        )
         # Only the leader checks the disks, and only it contacts the primary.
         alone = dataclasses.replace(self._stages.secondary, role=lambda: NO_REPLICATION)
         remote = RemoteWritePath(self._stages._replace(secondary=alone, check_disk_space=lambda: None), committer)

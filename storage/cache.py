@@ -218,7 +218,9 @@ class RecordCache:
         queue.size_bytes += kept.size_bytes
 
     def _make_room(self, size_bytes: int) -> None:
-        core, engines, chances = self._core, self._engines, _SECOND_CHANCES_MAX
+        core = self._core
+        engines = self._engines
+        chances = _SECOND_CHANCES_MAX
         while self._values and core.size_bytes + engines.size_bytes + size_bytes > self._value_bytes_max:
             over_share = engines.size_bytes * _ENGINE_SHARE > self._value_bytes_max
             queue = engines if over_share or not core.values else core

@@ -146,7 +146,8 @@ class Transaction:
 
     def roll_back(self, savepoint: Savepoint) -> None:
         """Undo all writes since the savepoint. Reads remain preconditions."""
-        self._written, self._written_bytes = dict(savepoint.written), savepoint.written_bytes
+        self._written = dict(savepoint.written)
+        self._written_bytes = savepoint.written_bytes
 
     async def get(self, path: str) -> bytes | None:
         """Return the plaintext at a path, including this transaction's own writes, or None."""
@@ -268,7 +269,8 @@ class Transaction:
         Those reads then do not become preconditions and are not checked by `unchanged`. If `reading` raises, its reads
         are kept, so that an error caused by a concurrent write leads to another attempt.
         """
-        read, relied_on = dict(self._read), len(self._relied_on)
+        read = dict(self._read)
+        relied_on = len(self._relied_on)
         with self.listings(checked=False):
             result = await reading
         self._read = read
@@ -398,7 +400,9 @@ class Transaction:
 
         Only committed state is counted, and the count is a precondition like a `list` of the whole folder.
         """
-        parent, count, after = self._barrier.physical(path), 0, b""
+        parent = self._barrier.physical(path)
+        count = 0
+        after = b""
         while True:
             page = await self._reader.children(parent, after, _COUNTED_AT_ONCE)
             await self._note_listing(parent, after, page, to_end=not page)

@@ -128,7 +128,8 @@ class _Enabled:
 
     async def _open_sink(self, kind: AuditDeviceType) -> AuditSink:
         """Open the device. A worker process may use it only after the node's chain has recorded the worker's chain."""
-        main, opening = self._main, f"{self._node_id}/{self.device.uuid[:8]}/{self._runtime.now().isoformat()}"
+        main = self._main
+        opening = f"{self._node_id}/{self.device.uuid[:8]}/{self._runtime.now().isoformat()}"
         if main is None:
             return await kind.open(self.device.settings, Chain(self._mac, opening), node_id=self._node_id)
         chain = Chain(self._mac, f"{opening}/worker-{main.worker}", worker=main.worker)
@@ -265,7 +266,8 @@ class AuditDevices:
             if await txn.unchanged():
                 self._in_drill = bool(drill)
                 self._adopt(devices, mac, reopen=key != self._key)
-                self._record, self._key = record, key
+                self._record = record
+                self._key = key
         return self._broker
 
     def _kind(self, path: str, device: Device) -> AuditDeviceType | None:
@@ -274,7 +276,8 @@ class AuditDevices:
         return self.declared[path].kind if path in self.declared else self.types.get(device.type)
 
     def _adopt(self, devices: Mapping[str, Device], mac: Callable[[bytes], str], *, reopen: bool) -> None:
-        before, kept = self._enabled, {} if reopen else devices
+        before = self._enabled
+        kept = {} if reopen else devices
         unchanged = {path: enabled for path, enabled in before.items() if enabled.device == kept.get(path)}
         self._close_later(self._broker, [enabled for path, enabled in before.items() if path not in unchanged])
         self._enabled = {
@@ -405,9 +408,11 @@ class AuditDevices:
 
     def sealed(self, reason: str) -> None:
         """Record that the node was sealed, close the devices and drop their decrypted settings. Does not block."""
-        broker, devices = self._broker, list(self._enabled.values())
+        broker = self._broker
+        devices = list(self._enabled.values())
         self._record, self._enabled, self._broker = None, {}, AuditBroker(())
-        self._key, self._in_drill = None, False
+        self._key = None
+        self._in_drill = False
         if devices:
             self._close_later(broker, devices, self._event("sealed", {"reason": reason}))
 

@@ -145,7 +145,8 @@ class AuditEngine:
         return await self._enable(ctx, view, is_import=True)
 
     async def _list(self, ctx: HandlerContext, view: StorageView) -> Response:
-        devices, declared = await self._enabled(view), self._devices.declared
+        devices = await self._enabled(view)
+        declared = self._devices.declared
         return Response(
             data={
                 path: _to_response(path, devices[path], is_declared=path in declared, like_vault=ctx.like_vault)

@@ -171,11 +171,14 @@ class AuditTrail:
             )
             if mount is None and (table := await find_mount_table(txn, place.scope)) is not None:
                 mount = vault_format.find_mount(place.path, table.mounts)
-        self._found, self._mount, self._vault = found, mount and (place.scope.path + mount[0], mount[1]), None
+        self._found = found
+        self._mount = mount and (place.scope.path + mount[0], mount[1])
+        self._vault = None
 
     def note_grant(self, operation: Operation, decision: Decision | None = None, token_namespace: str = "") -> None:
         """Note the effective operation, and the policy decision once it is known. Entries show them in Vault mode."""
-        self._grant, self._vault = (operation, decision, token_namespace), None
+        self._grant = (operation, decision, token_namespace)
+        self._vault = None
 
     def _vault_fields(self, hasher: Hasher) -> VaultFields | None:
         if self._vault is None and hasher.vault_mode:
@@ -249,7 +252,8 @@ class AuditTrail:
         """Write the pending audit entry (allowed or denied) of a cancelled request."""
         if self._noted is not None and self._broker is not None:
             self._broker.begin((self._noted.encode(),))
-            self._noted, self._decided = None, True
+            self._noted = None
+            self._decided = True
 
     def close(self, reason: str) -> None:
         """If `begin_decision` wrote the request's entry, add a response entry that says why it had no effect here."""
@@ -262,7 +266,8 @@ class AuditTrail:
                 phrase=reason.lower().replace("_", " "),
             )
             self._broker.begin((entry.encode(),))
-            self._like, self._decided = None, False  # another attempt gets its own entries
+            self._like = None
+            self._decided = False  # another attempt gets its own entries
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
         """Write the response's audit entry, and wait for the request's if it is in flight. Raises AuditFailed."""
@@ -309,7 +314,8 @@ class AuditTrail:
         self.decided(error)
         entry = self._entry("response", self._hasher, error, response)
         lines = (entry.encode(),) if self._noted is None else (self._noted.encode(), entry.encode())
-        self._noted, self._decided = None, True
+        self._noted = None
+        self._decided = True
         if self._subrequests is None and self.approved is None and self.delegated is None:
             return lines
         approved = () if self.approved is None else self.approved.lines_of_outcome(response=response, error=error)
@@ -368,7 +374,8 @@ class AuditTrail:
         )
         if self._hashed_data is None:
             self._hashed_data = (self._hash_data(hasher),)
-        operation, path = request.operation.value, namespace_path.path
+        operation = request.operation.value
+        path = namespace_path.path
         if vault is not None:
             operation = vault.operation if like is None else like.operation  # search pairs the entries by it
             path = vault_path(path, request.operation)

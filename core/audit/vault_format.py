@@ -176,7 +176,8 @@ def reveal_numbers(hashed: Any, data: Any, names: Set[str]) -> Any:
 
 def describe_response(hasher: Hasher, response: Response) -> bytes:
     """Encode the members `auth` and `warnings` of a response. Warnings can quote parameters, so they are hashed."""
-    auth, entry = response.auth or {}, response.auth_entry
+    auth = response.auth or {}
+    entry = response.auth_entry
     issued = _present(
         client_token=hasher.hash(auth.get("client_token") or ""),
         accessor=hasher.accessor("accessor", auth.get("accessor") or ""),

@@ -121,7 +121,8 @@ class Admission:
                 continue
             self.decision_cache.on_authorized(session.token, now)
             place, match = decision.locate(request.path)
-            target, defaults = Target(call, txn, place, match, decision.vault_mode), decision.defaults
+            target = Target(call, txn, place, match, decision.vault_mode)
+            defaults = decision.defaults
             call.trail.resume(decision.audit_context_for(session, request, place))
             is_bare = defaults is not None and not request.data
             call.route = route = match.route(decision.spec, defaults or {}) if is_bare else self._routed(target)
@@ -132,7 +133,8 @@ class Admission:
 
     async def locate(self, call: Call, txn: Transaction) -> Target:
         """Find the request's namespace and path. Raises PermissionDenied if a network rule denies it."""
-        request, vault_mode = call.request, await is_vault_mode(txn)
+        request = call.request
+        vault_mode = await is_vault_mode(txn)
         await call.trail.prepare(txn, vault_mode=vault_mode)
         namespaces = await stored_namespaces(txn)
         place = call.trail.namespace_path = namespaces.locate_request(request)
@@ -182,7 +184,10 @@ class Admission:
         Raises Unauthenticated. Raises PermissionDenied if the token's entity is disabled or deleted, or if the target
         namespace is outside the token's namespace. Raises Unavailable while an import is incomplete.
         """
-        call, txn, place, token = target.call, target.txn, target.namespace_path, tokens.NOBODY
+        call = target.call
+        txn = target.txn
+        place = target.namespace_path
+        token = tokens.NOBODY
         state = await import_state(txn)
         if state.phase is Phase.IMPORTING and call.kind is not CallKind.INTERNAL:
             importer = None
@@ -194,7 +199,8 @@ class Admission:
             token = tokens.check(session.token, now=self.runtime.now(), remote_address=call.request.remote_address)
             if call.is_remote and (token.entry.num_uses or _renews_by_plugin(call.request, token)):
                 raise HandOver
-            call.trail.token, call.trail.identity_policies = token.entry, session.identity_policies
+            call.trail.token = token.entry
+            call.trail.identity_policies = session.identity_policies
             call.trail.record_caller(session.describe)
             if not token.scope.contains(place.scope):
                 raise PermissionDenied(
@@ -256,7 +262,9 @@ class Admission:
 
     async def route(self, target: Target, token: AuthenticatedToken) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts."""
-        call, txn, request = target.call, target.txn, target.call.request
+        call = target.call
+        txn = target.txn
+        request = target.call.request
         try:
             admitted, operation = await self._resolve(target, token)
         except Fatal:
@@ -268,7 +276,8 @@ class Admission:
                 call.trail.note_grant(access.operation)
                 call.trail.note_grant(access.operation, await self._check_policies(txn, token, access), token.scope.id)
             raise
-        route, state = admitted.route, await import_state(txn)
+        route = admitted.route
+        state = await import_state(txn)
         if route.spec.imports:
             check_import_operation(state, token)
             await check_not_drill(txn, "keeps the import paths closed")
@@ -281,7 +290,8 @@ class Admission:
             return admitted
         if route.path_spec.every_token or (route.spec.delegates and await self._needs_no_grant(target, token)):
             return admitted
-        sudo, fields = route.path_spec.sudo, route.spec.fields
+        sudo = route.path_spec.sudo
+        fields = route.spec.fields
         decision = await self.decide(target, token, operation, sudo=sudo, action=route.spec.action, fields=fields)
         decisions = [decision]
         if route.path_spec.caseless:
@@ -300,7 +310,8 @@ class Admission:
         if not all(one.allowed for one in decisions):
             if call.is_remote:  # MFA codes and approvals
                 raise HandOver
-            node_id, random = request.forwarded_by or self.node_id, self.runtime.random_bytes
+            node_id = request.forwarded_by or self.node_id
+            random = self.runtime.random_bytes
             return await enforce_conditions(admitted, decisions, operation.value, node_id=node_id, random_bytes=random)
         if call.kind not in _CACHEABLE or route.spec.delegates or not is_shared:
             return admitted
@@ -329,7 +340,9 @@ class Admission:
 
     async def _resolve(self, target: Target, token: AuthenticatedToken) -> tuple[Admitted, Operation]:
         """Return a request as it is admitted if its policies allow it, and its effective operation."""
-        call, txn, scope = target.call, target.txn, target.namespace_path.scope
+        call = target.call
+        txn = target.txn
+        scope = target.namespace_path.scope
         call.route = route = self._routed(target)
         if route.mount is not None and not route.spec.imports:
             config = route.mount.config
@@ -430,7 +443,9 @@ class Admission:
         fields: Mapping[str, Field] | None = None,
     ) -> AccessRequest:
         """Build the policy query for a request. path: replaces its own."""
-        call, now, is_approved = target.call, self.runtime.now(), target.call.approval is not None
+        call = target.call
+        now = self.runtime.now()
+        is_approved = target.call.approval is not None
         place = target.namespace_path if path is None else NamespacePath(target.namespace_path.scope, path)
         return access_request(
             call.request, place, token, operation, now, sudo=sudo, is_approved=is_approved, fields=fields
@@ -441,13 +456,17 @@ class Admission:
 
         In Vault mode that is the access of a valid request, so a write may need "create" instead of "update".
         """
-        found, request, operation, sudo = target.match, target.call.request, target.call.request.operation, False
+        found = target.match
+        request = target.call.request
+        operation = target.call.request.operation
+        sudo = False
         if target.vault_mode and request.needs == read_forms.HEAD and tokens.ROOT_POLICY not in token.policies:
             raise PermissionDenied("permission denied: no capability allows a HEAD request: use GET")
         if target.vault_mode and isinstance(found, MatchedPath) and (spec := operation_spec(found, operation)):
             if read_forms.names_folder(request.needs, found):
                 return self._access(target, token, operation, f"{target.namespace_path.path}/")
-            route, sudo = found.route(spec, {}), found.spec.sudo
+            route = found.route(spec, {})
+            sudo = found.spec.sudo
             if not found.spec.own:
                 context = self.context_of(RoutedRequest(request, target, route, token))
                 try:
@@ -504,7 +523,8 @@ class Admission:
         request = msgspec.structs.replace(
             parent.request, operation=operation, path=path, data=dict(data), needs="", wrap_ttl_s=0, as_stored=False
         )
-        trail, place = parent.target.call.trail, NamespacePath(parent.target.namespace_path.scope, path)
+        trail = parent.target.call.trail
+        place = NamespacePath(parent.target.namespace_path.scope, path)
         try:
             response = await self.run_subrequest(parent.target, parent.token, request, place)
         except HoldfastError as error:
@@ -564,7 +584,8 @@ class Admission:
     async def _run_at(
         self, target: Target, token: AuthenticatedToken, request: Request, place: NamespacePath
     ) -> Response:
-        txn, operation = target.txn, request.operation
+        txn = target.txn
+        operation = request.operation
         access = access_request(request, place, token, operation, self.runtime.now())
         if not (decision := await self._check_policies(txn, token, access)).allowed:
             raise PermissionDenied(f"permission denied: {decision.detail}, which this kind of request does not support")

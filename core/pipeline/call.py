@@ -127,7 +127,8 @@ class Admitted(Redacted, frozen=True):
     @property
     def stores(self) -> bool:
         """Whether the request adds data to a secrets engine or to the token's cubbyhole."""
-        spec, mount = self.route.path_spec, self.route.mount
+        spec = self.route.path_spec
+        mount = self.route.mount
         own = spec.own or self.route.spec.delegates or (mount is not None and mount.kind is Kind.SECRET)
         return own and not self.route.spec.frees and self.context.operation in _STORING
 

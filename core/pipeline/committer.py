@@ -288,7 +288,8 @@ class Committer:
 
     async def order(self, proposal: Proposal, timeout_s: float) -> Outcome:
         """On the leader, append a batch to the log, or only confirm its preconditions if it needs no entry."""
-        batch, stable_at = proposal.batch, proposal.stable_at
+        batch = proposal.batch
+        stable_at = proposal.stable_at
         if proposal.needs_entry or batch.written or batch.ranges:
             return await self.consensus.propose(batch, timeout_s=timeout_s, stable_at=stable_at)
         if not self.consensus.current():
@@ -310,7 +311,8 @@ class Committer:
         return self.order(proposal, timeout_s)
 
     async def _propose(self, call: Call, proposal: Proposal) -> Outcome:
-        timeout_s, was_sent = call.deadline.remaining_s(), call.deadline.sent
+        timeout_s = call.deadline.remaining_s()
+        was_sent = call.deadline.sent
         call.proposed = call.deadline.sent = True
         try:
             outcome = await self._send(call, proposal, timeout_s)

@@ -119,7 +119,8 @@ class RecordQueues:
         """
         if not batch.ranges:
             return
-        owner, folders = _owner(secondary, batch), {listed.prefix for listed in batch.ranges}
+        owner = _owner(secondary, batch)
+        folders = {listed.prefix for listed in batch.ranges}
         if not isinstance(outcome, Conflicted):
             self._release(owner)
         elif outcome.key in folders:

@@ -46,8 +46,12 @@ class Contexts:
         self, routed: RoutedRequest, auth_mounts: Container[str], now: datetime, subrequest: Subrequest
     ) -> HandlerContext:
         """Build the context for the handler of a route."""
-        request, target, route, mount = routed.request, routed.target, routed.route, routed.route.mount
-        scope, random_bytes = target.namespace_path.scope, self.runtime.random_bytes
+        request = routed.request
+        target = routed.target
+        route = routed.route
+        mount = routed.route.mount
+        scope = target.namespace_path.scope
+        random_bytes = self.runtime.random_bytes
         return HandlerContext(
             operation=request.operation,
             path=route.path,
@@ -107,7 +111,8 @@ def view_of(txn: Transaction, route: Route) -> StorageView:
 
 def run_handler(admitted: Admitted) -> Awaitable[Response]:
     """Run the handler of an admitted request, in the transaction that admitted it."""
-    spec, txn = admitted.route.spec, admitted.target.txn
+    spec = admitted.route.spec
+    txn = admitted.target.txn
     response = spec.handler(admitted.context, view_of(txn, admitted.route))
     if admitted.context.operation is Operation.LIST and not (spec.writes or spec.reads):
         # A list is not a snapshot. Otherwise a long one would start over whenever one of its records changed, and a

@@ -33,13 +33,16 @@ class Deferral:
 
     async def defer(self, txn: Transaction, admitted: Admitted, evaluated: Evaluated) -> None:
         """Replace a request's replicated writes with one local record to send to the primary later, if all can wait."""
-        mount, context = admitted.route.mount, admitted.context
+        mount = admitted.route.mount
+        context = admitted.context
         if mount is None or mount.local or evaluated.intent is not None or not self._folders.get(mount.type):
             return
         if not compatibility.sends_deferred_writes(await txn.feature_level()):
             return
         folder = f"{admitted.route.view_prefix}/{self._folders[mount.type]}"
-        above, before, read = txn.physical(folder), txn.savepoint(), txn.revisions
+        above = txn.physical(folder)
+        before = txn.savepoint()
+        read = txn.revisions
         records: dict[str, bytes] = {}
         local: dict[bytes, bytes | None] = {}
         for key, value in before.written.items():

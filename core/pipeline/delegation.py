@@ -31,7 +31,9 @@ class CallerDelegate:
     def __init__(
         self, target: Target, admit: Callable[[Call, Transaction], Awaitable[Admitted]], limiter: RateLimiter | None
     ) -> None:
-        self._call, self._txn, self._scope = target.call, target.txn, target.namespace_path.scope
+        self._call = target.call
+        self._txn = target.txn
+        self._scope = target.namespace_path.scope
         self._admit = admit
         self._limiter = limiter
         self._object = 0
@@ -54,7 +56,8 @@ class CallerDelegate:
     async def authorize(
         self, operation: Operation, path: str, data: Mapping[str, Any] | None = None
     ) -> AuthorizedRequest:
-        parent, scope = self._call, self._scope
+        parent = self._call
+        scope = self._scope
         request = msgspec.structs.replace(
             parent.request,
             operation=operation,
@@ -68,7 +71,8 @@ class CallerDelegate:
             ignore_unknown=False,
         )
         call = Call(request, parent.deadline, parent.trail.another(request), CallKind.DELEGATED)
-        call.trail.token, call.trail.identity_policies = parent.trail.token, parent.trail.identity_policies
+        call.trail.token = parent.trail.token
+        call.trail.identity_policies = parent.trail.identity_policies
         self.requests += 1
         self._last = None  # a step that a rate limit rejects is not audited
         await self._apply_rate_limit(request)
@@ -98,7 +102,8 @@ class CallerDelegate:
         One token for each step would starve a client, which retries as soon as a single token is available. For the
         same reason, the token that the delegating request took covers its first object.
         """
-        call, limiter = self._call, self._limiter
+        call = self._call
+        limiter = self._limiter
         if limiter is None or await limiter.idle(self._txn, request):
             return
         if call.counted_steps is None:
@@ -109,7 +114,9 @@ class CallerDelegate:
 
     @contextmanager
     def attempt(self) -> Iterator[Discard]:
-        writes, reads, audited = self._txn.savepoint(), self._txn.read_mark(), len(self._audited)
+        writes = self._txn.savepoint()
+        reads = self._txn.read_mark()
+        audited = len(self._audited)
 
         def undo(error: HoldfastError | None) -> None:
             self._txn.roll_back(writes)

@@ -89,7 +89,8 @@ class Dispatcher:
     def as_write(self, call: Call) -> Call:
         """Return the call that `write` takes: with a request id if this node retries it, and without `as_stored`,
         because the response may be stored or forwarded."""
-        request, request_id = call.request, call.request.request_id
+        request = call.request
+        request_id = call.request.request_id
         own_id = request_id is None and request.node_retries and _can_retry(request, self.intake.role().primary)
         if own_id:
             self._client = self._client or self.intake.runtime.random_bytes(idempotency.CLIENT_BYTES)
@@ -124,8 +125,10 @@ class Dispatcher:
             if not (self.main.accepts_batches and _may_run_remotely(call)):
                 raise HandOver
             return await self.commit(call, self.remote, begun)
-        node_id, clock = self.intake.node_id, asyncio.get_running_loop().time
-        may_submit, handed_over_at = _may_run_remotely(call), clock() + self.limits.hand_over_s
+        node_id = self.intake.node_id
+        clock = asyncio.get_running_loop().time
+        may_submit = _may_run_remotely(call)
+        handed_over_at = clock() + self.limits.hand_over_s
         for attempt in itertools.count():
             if await self.is_leader(call):
                 try:
@@ -147,7 +150,9 @@ class Dispatcher:
                 try:
                     return await self.commit(call, self.remote, begun)
                 except HandOver:
-                    may_submit, begun, handed_over_at = False, None, clock() + self.limits.hand_over_s
+                    may_submit = False
+                    begun = None
+                    handed_over_at = clock() + self.limits.hand_over_s
                     continue
                 finally:
                     call.is_remote = False
@@ -193,7 +198,8 @@ class Dispatcher:
     async def _resolve(self, first: Call, began_s: float, unknown: OutcomeUnknown) -> Response:
         """Retry a write under this node's request id. Raises `unknown` if no retry could establish the outcome."""
         assert first.request.request_id is not None, "`as_write` has generated one"
-        unknown_outcomes, retries = 1, itertools.count()
+        unknown_outcomes = 1
+        retries = itertools.count()
         while unknown_outcomes < UNKNOWN_OUTCOMES_MAX:
             try:
                 await self.intake.committer.pause(first, next(retries))  # raises Unavailable after the deadline
@@ -220,7 +226,8 @@ class Dispatcher:
 
         The record is returned without authorizing the request again. The caller is still waiting for the attempt that
         was authorized, and that attempt may have used up or revoked the token."""
-        intake, request = self.intake, replace(first.request, request_id=request_id)
+        intake = self.intake
+        request = replace(first.request, request_id=request_id)
         first.deadline.sent = False
         call = Call(request, first.deadline, first.trail.another(request), is_remote=first.is_remote, own_id=True)
         await intake.until_current(call.deadline)

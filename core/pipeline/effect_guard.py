@@ -60,7 +60,8 @@ class EffectGuard:
         own: the decision for the request's own path. Returns the decisions of the rules that apply in addition, which
         may still require MFA or approval, or None if the request has no effect of another route.
         """
-        route, call = routed.route, routed.target.call
+        route = routed.route
+        call = routed.target.call
         effects = declared_effects(route, route.spec, operation, routed.request.data, wildcard_match(routed, own))
         if not effects:
             return None
@@ -83,7 +84,8 @@ class EffectGuard:
 
         Implements `HandlerContext.check_effect`.
         """
-        route, request = routed.route, routed.request
+        route = routed.route
+        request = routed.request
         path = effect.full_path(route.mount_path)
         own = await self.policy.decide(
             routed.target.txn, routed.token, self._access(routed, route.path, request.operation)
@@ -162,10 +164,12 @@ class EffectGuard:
         return await decide_effect(decide, access, effect, own, routed.request.operation)
 
     async def _network_denial(self, routed: RoutedRequest, effect: EffectRequest, *, report: bool) -> str:
-        target, route = routed.target, routed.route
+        target = routed.target
+        route = routed.route
         if not target.is_guarded:
             return ""
-        path, objects = effect.full_path(route.mount_path), self.object_paths(route, effect.captures.values())
+        path = effect.full_path(route.mount_path)
+        objects = self.object_paths(route, effect.captures.values())
         own, aliases = (path, objects) if effect.check is Check.GRANTED else (None, [path, *objects])
         return "" if await self.network.allows(target, own, aliases, report=report) else NETWORK_DENIAL
 

@@ -66,12 +66,14 @@ class LeaderLink:
 
     async def forward(self, leader_id: str, call: Call) -> Response:
         """Forward a whole request once. Raises as `Forwarder.forward`."""
-        request, intake = call.request, self._intake
+        request = call.request
+        intake = self._intake
         if request.unique_name:
             level = await intake.committer.transaction().feature_level()
             request = msgspec.structs.replace(request, unique_name=compatibility.accepts_unique_names(level))
         request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=call.deadline.remaining_s())
-        forwarder, is_authorization = self._forwarder, call.kind is CallKind.AUTHORIZATION
+        forwarder = self._forwarder
+        is_authorization = call.kind is CallKind.AUTHORIZATION
         sending = (forwarder.forward_authorization if is_authorization else forwarder.forward)(leader_id, request)
         is_retried = request.node_retries and request.request_id is not None
         return await (self._until_leader_changes(leader_id, sending) if is_retried else sending)

@@ -30,7 +30,8 @@ class LoginAttempt:
 
 def has_user_lockout(admitted: Admitted) -> bool:
     """Return whether a login is serialized or counted by name, which only the leader can do exactly."""
-    spec, mount = admitted.route.spec, admitted.route.mount
+    spec = admitted.route.spec
+    mount = admitted.route.mount
     if mount is None or spec.alias is not None:
         return mount is not None
     config = mount.config.user_lockout
@@ -51,10 +52,14 @@ class Logins:
         self, admitted: Admitted, lock_key: str
     ) -> tuple[LoginAttempt | None, AbstractAsyncContextManager[None] | None]:
         """Return a request's attempt, if its failure counts, and the lock that it holds instead of an object lock."""
-        route, context, attempt = admitted.route, admitted.context, None
-        spec, mount = route.spec, route.mount
+        route = admitted.route
+        context = admitted.context
+        attempt = None
+        spec = route.spec
+        mount = route.mount
         if mount is not None and has_user_lockout(admitted):
-            config, name = mount.config.user_lockout or lockout.DEFAULTS, ""
+            config = mount.config.user_lockout or lockout.DEFAULTS
+            name = ""
             prefix = lockout.lockout_prefix(context.scope)
             if spec.canonical_alias is not None:  # all names of one account share a count
                 txn = admitted.target.txn
@@ -89,7 +94,8 @@ class Logins:
 
     async def lock_out(self, call: Call, attempt: LoginAttempt) -> None:
         """Store a lockout after too many failures. If that fails, it applies on this node and is stored next time."""
-        name, now = attempt.name, self._runtime.now()
+        name = attempt.name
+        now = self._runtime.now()
         if not self.failures.reached(*name, now.timestamp(), attempt.config):
             return
 

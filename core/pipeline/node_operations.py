@@ -221,7 +221,8 @@ class ActionRunner:
     async def _execute(
         self, request: Request, declared: DeclaredAction, waited: PendingRequest | None = None
     ) -> Response:
-        action, audited = declared.action, request
+        action = declared.action
+        audited = request
         response: Response | None = None
         if action.guard is Guard.NOTHING:
             return await self._run(request, declared, NOBODY)
@@ -350,13 +351,16 @@ class ActionRunner:
             check_tokens()
 
         async def decide(call: Call, txn: Transaction) -> Caller:
-            admission, request = self.admission, call.request
+            admission = self.admission
+            request = call.request
             target = await admission.locate(call, txn)
-            token, found = await admission.identify(target), target.match
+            token = await admission.identify(target)
+            found = target.match
             if token.entry.num_uses:
                 raise PermissionDenied("a token with a use limit cannot be used for node operations")
             operation = Operation.UPDATE if request.operation is Operation.CREATE else request.operation
-            is_privileged, route = sudo, None
+            is_privileged = sudo
+            route = None
             if isinstance(found, MatchedPath):
                 is_privileged = needs_sudo(found.endpoint, declared=sudo, vault_mode=target.vault_mode)
                 route = None if (spec := found.spec.operations.get(operation)) is None else found.route(spec, {})
@@ -379,7 +383,8 @@ class ActionRunner:
 
     def _limit_unauthenticated(self, remote_address: str) -> None:
         """Raise Overloaded if unauthenticated clients exceed the rate limit for key ceremonies."""
-        now, host = asyncio.get_running_loop().time(), remote_address.rpartition(":")[0]
+        now = asyncio.get_running_loop().time()
+        host = remote_address.rpartition(":")[0]
         while self._unauthenticated and now - self._unauthenticated[0][0] > 60:
             self._unauthenticated.popleft()
         from_host = sum(name == host for _, name in self._unauthenticated)

@@ -62,7 +62,9 @@ async def register(
 
     Raises FailedPrecondition for a system mount, and Unauthenticated if the token is no longer valid.
     """
-    ctx, route, mount = admitted.context, admitted.route, admitted.route.mount
+    ctx = admitted.context
+    route = admitted.route
+    mount = admitted.route.mount
     if mount is None or mount.kind is not Kind.SECRET:
         raise FailedPrecondition("only mounted secrets engines can issue leases")
     max_ttl_s = longest_s(lease.max_ttl_s, mount.config.max_lease_ttl_s, ctx.longest_ttl_s)
@@ -131,7 +133,11 @@ class Postprocessor:
 
     async def finish(self, write: Write, admitted: Admitted, response: Response, *, without_primary: bool) -> Evaluated:
         """Return the response for the client. If this raises, the request has no effect."""
-        call, txn, side_effect, entry, intent = write.call, admitted.target.txn, response.act, None, None
+        call = write.call
+        txn = admitted.target.txn
+        side_effect = response.act
+        entry = None
+        intent = None
         if response.acme_identifiers and (mount := admitted.route.mount) is not None:
             context = admitted.context
             self.on_acme_order(response.acme_identifiers, context.scope.id, mount.accessor, context.now)
@@ -165,7 +171,9 @@ class Postprocessor:
                     " request without a wrap TTL",
                     field="wrap_ttl",
                 )
-            ctx, path, ttl_s = admitted.context, admitted.target.namespace_path.path, call.request.wrap_ttl_s
+            ctx = admitted.context
+            path = admitted.target.namespace_path.path
+            ttl_s = call.request.wrap_ttl_s
             wrapper = partial(wrap, scope=ctx.scope, path=path, ttl_s=ttl_s, now=ctx.now, random_bytes=ctx.random_bytes)
             if intent is None:
                 response = msgspec.structs.replace(await wrapper(txn, response), follow_up=response.follow_up)
@@ -180,7 +188,8 @@ class Postprocessor:
 
     async def _reserve_lease(self, write: Write, admitted: Admitted) -> None:
         """Reserve a lease under the lease count quotas. Raises Overloaded if a quota is exhausted."""
-        route, scope = admitted.route, admitted.context.scope
+        route = admitted.route
+        scope = admitted.context.scope
         if write.reservation is None:
             write.reservation = LeaseReservation(f"{scope.path}{route.mount_path}{route.path}")
         await self.quotas.admit(write.reservation, admitted.target.txn, scope)
@@ -188,9 +197,14 @@ class Postprocessor:
     async def _complete_login(
         self, call: Call, admitted: Admitted, response: Response, *, without_primary: bool
     ) -> Response:
-        target, route, context = admitted.target, admitted.route, admitted.context
-        txn, now, random_bytes = target.txn, context.now, context.random_bytes
-        login, at = response.login, response.login_at
+        target = admitted.target
+        route = admitted.route
+        context = admitted.context
+        txn = target.txn
+        now = context.now
+        random_bytes = context.random_bytes
+        login = response.login
+        at = response.login_at
         assert login is not None, "checked by finish()"
         if at is None:
             assert route.mount is not None, "only a mounted auth method can return a login"

@@ -51,7 +51,8 @@ class RemoteCommitter(Committer):
         return None  # only the leader sees pending proposals, so cached records are preconditions too
 
     async def _send(self, call: Call, proposal: Proposal, timeout_s: float) -> Outcome:
-        barrier, request = self.gate(), call.request
+        barrier = self.gate()
+        request = call.request
         encryptions = barrier.unreported_encryptions + 1
         expires_s = min(self.runtime.wall_clock() + timeout_s, proposal.decided_s + DECISION_AGE_S_MAX)
         needs_primary = call.route is None or _is_replicated(call.route)
@@ -107,7 +108,8 @@ class RemoteWritePath(WritePath):
 
     async def _admit(self, call: Call, txn: Transaction) -> Admitted:
         admitted = await super()._admit(call, txn)
-        route, token = admitted.route, admitted.token
+        route = admitted.route
+        token = admitted.token
         # A follower's decision cache also holds routes that are not listed.
         if not is_listed(route.endpoint, call.request.operation) or has_user_lockout(admitted):
             raise HandOver

@@ -209,7 +209,8 @@ class SideEffectRunner:
 
     async def _confirm(self, intent: Intent, txn: Transaction) -> None:
         """Replace the lease's provisional TTL with its real TTL."""
-        view, now = txn.view(LEASES_PREFIX), self._runtime.now()
+        view = txn.view(LEASES_PREFIX)
+        now = self._runtime.now()
         entry = await _load_unconfirmed(txn, intent)
         if entry is not None:
             confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, unconfirmed_until=None)
@@ -232,7 +233,8 @@ class SideEffectRunner:
         call.deadline.sent = False
 
         async def end(txn: Transaction) -> None:
-            view, entry = txn.view(LEASES_PREFIX), await _load_unconfirmed(txn, intent)
+            view = txn.view(LEASES_PREFIX)
+            entry = await _load_unconfirmed(txn, intent)
             if entry is not None and undo:
                 store.mark_for_revocation(view, entry, self._runtime.now())
             elif entry is not None:
@@ -254,7 +256,8 @@ def _tenant(admitted: Admitted) -> Tenant:
 
 async def _is_mounted(intent: Intent, txn: Transaction) -> bool:
     """Return whether the mount still exists unchanged. Makes the mount table a precondition."""
-    table, mount = await find_mount_table(txn, intent.admitted.context.scope), intent.admitted.route.mount
+    table = await find_mount_table(txn, intent.admitted.context.scope)
+    mount = intent.admitted.route.mount
     return table is not None and mount is not None and table.by_uuid.get(mount.uuid) == mount
 
 

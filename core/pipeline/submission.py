@@ -51,7 +51,8 @@ def sign(submission: Submission, barrier: Barrier, sender: str) -> bytes:
 
 def verify(payload: bytes, barrier: Barrier, sender: str) -> Submission | None:
     """Decode a submission. Return None unless this sender signed it with the active data key."""
-    proof, body = payload[:OVERHEAD_BYTES], payload[OVERHEAD_BYTES:]
+    proof = payload[:OVERHEAD_BYTES]
+    body = payload[OVERHEAD_BYTES:]
     try:
         barrier.decrypt_current(_signed_data(sender, body), proof)
         return _decode(body) if term_of(proof) == barrier.keyring.active_term else None
@@ -68,7 +69,9 @@ class BatchReceiver:
 
     def __init__(self, intake: Intake, locks: KeyedLocks, check_disk_space: Callable[[], None]) -> None:
         self._intake = intake
-        self._consensus, self._committer, self._runtime = intake.consensus, intake.committer, intake.runtime
+        self._consensus = intake.consensus
+        self._committer = intake.committer
+        self._runtime = intake.runtime
         self._locks = locks
         self._slots = KeyedLocks(waiters_max=0, total_max=UNLOCKED_BATCHES_MAX, limit_name="remote_writes")
         self.limit = self._slots.limit
@@ -88,10 +91,13 @@ class BatchReceiver:
             return REJECTED
 
     async def _order(self, sender: str, payload: bytes) -> Outcome:
-        barrier, queues = self._intake.gate(), self._committer.queues
+        barrier = self._intake.gate()
+        queues = self._committer.queues
         if not self._consensus.leader_term() or (submission := verify(payload, barrier, sender)) is None:
             return REJECTED
-        batch, lock_key, role = submission.batch, submission.lock_key, self._intake.role()
+        batch = submission.batch
+        lock_key = submission.lock_key
+        role = self._intake.role()
         if role.check_serving is not None:
             role.check_serving()
         if role.is_secondary and (submission.needs_primary or has_shared_key(batch.written)):

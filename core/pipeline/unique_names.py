@@ -31,7 +31,8 @@ class UniqueNames:
 
     async def check(self, txn: Transaction, route: Route, *, is_remote: bool) -> None:
         """Raise AlreadyExists if the name in a route's path is stored only in another letter case."""
-        name, view = _name(route), txn.view(route.view_prefix)
+        name = _name(route)
+        view = txn.view(route.view_prefix)
         name_folders = self._hooks.get(route.mount_type, NO_HOOKS).name_folders
         folders = name_folders(route.path_spec.pattern) if name and name_folders else ()
         if any([await view.get(f"{folder}/{name}") is not None for folder in folders]):

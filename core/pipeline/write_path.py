@@ -106,7 +106,8 @@ class WritePath:
                 origin = {"id": call.request.id, "remote_address": call.request.remote_address}
                 log.info("login_refused", method=error.details[LOGIN_METHOD], reason=error.why, **origin)
             raise
-        response, intent = evaluated.response, evaluated.intent
+        response = evaluated.response
+        intent = evaluated.intent
         if evaluated.for_plugin is not None:
             assert self._stages.binary is not None, "the router found the engine"
             response = await self._stages.binary.run(call, evaluated.for_plugin)
@@ -125,7 +126,8 @@ class WritePath:
             await self._committer.commit_change(write.call, take)
 
     def _token_turn(self, write: Write) -> AbstractAsyncContextManager[None]:
-        token, secondary = write.call.trail.token, self._stages.secondary
+        token = write.call.trail.token
+        secondary = self._stages.secondary
         if token is None or not token.num_uses or secondary.primary is None:
             return _NO_TURN
         return secondary.token_turn(write, token.accessor)
@@ -137,7 +139,9 @@ class WritePath:
         before anything is proposed or rejected, and before a handler calls an external server or serves an
         unauthenticated client.
         """
-        call, stages, login = write.call, self._stages, None
+        call = write.call
+        stages = self._stages
+        login = None
         self._in_flight += 1
         try:
             await self._end_stage()
@@ -206,7 +210,8 @@ class WritePath:
     async def _admit_with_lock(self, call: Call, txn: Transaction) -> tuple[Admitted, str]:
         """Authenticate, route and authorize a request. Also return the key of the lock it needs, or "" for none."""
         admitted = await self._admit(call, txn)
-        route, serialize = admitted.route, admitted.route.spec.serialize
+        route = admitted.route
+        serialize = admitted.route.spec.serialize
         if call.request.unique_name:
             return admitted, self._stages.unique_names.lock_key(route)
         if isinstance(serialize, bool):
@@ -216,7 +221,10 @@ class WritePath:
 
     async def _evaluate(self, write: Write, login: LoginAttempt | None, admitted: Admitted) -> Evaluated:
         """Run the handler and postprocess its response. The admission's reads are preconditions too."""
-        call, txn, stages, secondary = write.call, admitted.target.txn, self._stages, self._stages.secondary
+        call = write.call
+        txn = admitted.target.txn
+        stages = self._stages
+        secondary = self._stages.secondary
         primary = secondary.primary
         without_primary = primary is not None and not primary.reachable
         if admitted.stores:

@@ -119,7 +119,8 @@ class SharedDecision(Redacted, frozen=True, eq=False):
         place = self.namespace_path
         if not self.for_folder:
             return place, match
-        name, rest = path.rpartition("/")[2], list(match.fields)[-1]
+        name = path.rpartition("/")[2]
+        rest = list(match.fields)[-1]
         fields = {**match.fields, rest: _folder(match.fields[rest]) + name}
         match = msgspec.structs.replace(match, path=(*match.path[:-1], name), fields=fields)
         return NamespacePath(place.scope, _folder(place.path) + name), match

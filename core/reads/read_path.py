@@ -201,7 +201,8 @@ class ReadPath:
         return await _run_read(admitted)
 
     async def _admit(self, target: Target) -> Admitted:
-        request, match = target.call.request, target.match
+        request = target.call.request
+        match = target.match
         if not isinstance(match, HoldfastError) and match.mount is not None and match.mount.plugin is not None:
             raise MustWrite  # even its authorization may need the plugin, which runs on the leader
         try:

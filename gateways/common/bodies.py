@@ -79,7 +79,8 @@ async def receive_body(receive: Receive, intake: Intake, bytes_max: int = RECEIV
         raise _too_large(bytes_max)
     if not event.get("more_body"):
         return body
-    parts, size = [body], len(body)
+    parts = [body]
+    size = len(body)
     async with intake.receiving(receive) as counted:
         while event.get("more_body"):
             event = await counted()

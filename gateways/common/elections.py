@@ -42,10 +42,12 @@ class Elections:
 
     async def _again(self, request: Request, error: NoLeader | OutcomeUnknown) -> Response:
         clock = asyncio.get_running_loop().time
-        began, unknown = clock(), error if isinstance(error, OutcomeUnknown) else None
+        began = clock()
+        unknown = error if isinstance(error, OutcomeUnknown) else None
         if self._over_at is None:
             self._over_at = began + ELECTION_S
-        expires_at, pause_s = min(self._over_at, began + request.timeout_s), PAUSE_S
+        expires_at = min(self._over_at, began + request.timeout_s)
+        pause_s = PAUSE_S
         while clock() < expires_at and (unknown is None or request.request_id is not None):
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)

@@ -389,12 +389,14 @@ def in_bulk(random_bytes: Callable[[int], bytes], size: int = 4096) -> Callable[
     """Return a buffered `random_bytes`, which saves system calls. Use it for ids, never for secrets: future output
     stays in memory.
     """
-    held, at = b"", 0
+    held = b""
+    at = 0
 
     def take(count: int) -> bytes:
         nonlocal held, at
         if at + count > len(held):
-            held, at = random_bytes(max(size, count)), 0
+            held = random_bytes(max(size, count))
+            at = 0
         at += count
         return held[at - count : at]
 

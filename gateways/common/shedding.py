@@ -316,7 +316,8 @@ class LoadShedder:
         if self._overdue():
             await self._yield_to_consensus()
         lane = None if await self._credentials.verify(scope) else LANES.get(scope["path"], OTHER)
-        shed, first = False, True
+        shed = False
+        first = True
 
         async def paced() -> Event:
             nonlocal shed, first, lane
@@ -346,5 +347,5 @@ class LoadShedder:
         return await lane.admit(len(body) + len(scope["raw_path"]) + len(scope["query_string"]), tenant)
 
     async def _yield_to_consensus(self) -> None:
-        for _ in iter(self._overdue, False):
+        while self._overdue():  # noqa: ASYNC110 - yields to a heartbeat
             await asyncio.sleep(0)

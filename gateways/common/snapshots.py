@@ -102,7 +102,8 @@ class SnapshotStreams:
 
     async def _receive_file(self, parts: AsyncIterator[bytes]) -> bytes:
         """Receive the file, store it durably, verify it, and return its SHA-256."""
-        work, spool = self._distribution.work, self._distribution.spool
+        work = self._distribution.work
+        spool = self._distribution.spool
         incoming = await work(spool.begin)
         try:
             while (part := await anext(parts, None)) is not None:

@@ -61,7 +61,8 @@ class Frames:
             if self._held:
                 raise InvalidArgument("the call ended in the middle of a message")
             return None
-        compressed, size = self._held[0], int.from_bytes(self._held[1:PREFIX_BYTES], "big")
+        compressed = self._held[0]
+        size = int.from_bytes(self._held[1:PREFIX_BYTES], "big")
         check_size(size)
         if not await self._hold(PREFIX_BYTES + size):
             raise InvalidArgument("the call ended in the middle of a message")

@@ -66,7 +66,9 @@ def response(message: Message) -> pb.WatchResponse:
     sent = pb.WatchResponse(revision=message.revision)
     if isinstance(message, Changed):
         change: SecretChange = message.what
-        sent.change.path, sent.change.kind, sent.change.version = change.path, _KINDS[change.kind], change.version
+        sent.change.path = change.path
+        sent.change.kind = _KINDS[change.kind]
+        sent.change.version = change.version
     elif isinstance(message, Heartbeat):
         sent.heartbeat.current_ms = message.current_ms
     elif isinstance(message, Established):
@@ -114,7 +116,8 @@ def secret(fields: Mapping[str, Any], derived: dict[Any, Any] | None = None) -> 
 
 def secret_in_batch(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> Sequence[bytes]:
     """Return one result of a BatchGetResponse as encoded parts, which costs a fifth of building nested messages."""
-    data, rest = fields.get("data"), _without_data(fields, derived)
+    data = fields.get("data")
+    rest = _without_data(fields, derived)
     text = b"" if data is None else _text(data)
     return _before(len(text), len(rest)), text, rest
 

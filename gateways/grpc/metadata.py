@@ -45,7 +45,8 @@ def call_of(scope: Scope, call_id: str) -> Call:
     """
     values = _recognized_headers(scope["headers"])
     tls = scope["extensions"].get("tls")
-    token, timeout = values.pop(TOKEN, ""), values.pop(TIMEOUT, None)
+    token = values.pop(TOKEN, "")
+    timeout = values.pop(TIMEOUT, None)
     call = Call(
         id=call_id,
         token=token_of(token, TOKEN),

@@ -28,7 +28,8 @@ class SnapshotService:
     async def SaveSnapshot(
         self, message: pb.SaveSnapshotRequest, call: Call
     ) -> AsyncGenerator[pb.SaveSnapshotResponse, None]:
-        offset, digest = 0, hashlib.sha256()
+        offset = 0
+        digest = hashlib.sha256()
         metadata: SnapshotMetadata | None = None
         request = request_of(call, Operation.READ, SNAPSHOT_PATH)
         async with aclosing(self._streams.save(request, message.format_max)) as parts:
@@ -37,7 +38,8 @@ class SnapshotService:
                     offset=offset, data=saved_part.data, check=check_of(offset, saved_part.data)
                 )
                 if metadata is None:
-                    metadata, part.expected_bytes = saved_part.metadata, saved_part.expected_bytes
+                    metadata = saved_part.metadata
+                    part.expected_bytes = saved_part.expected_bytes
                 digest.update(saved_part.data)
                 offset += len(saved_part.data)
                 yield part

@@ -295,7 +295,8 @@ class Connection(asyncio.Protocol):
         """Send the queued plaintext."""
         data = b"".join(self._output)
         self._output.clear()
-        self._output_bytes, self._flush_scheduled = 0, False
+        self._output_bytes = 0
+        self._flush_scheduled = False
         if not data or self.closed:
             return
         if self._transport.is_closing():  # a write failed, and connection_lost is about to be called
@@ -405,7 +406,8 @@ class Connection(asyncio.Protocol):
             self._transport.write(self._tls.shut_down())
         self._mark_closed()
         now = self.server.loop.time()
-        self.deadline, self._write_deadline = now + LINGER_S, now + LINGER_S + self.server.stall_s
+        self.deadline = now + LINGER_S
+        self._write_deadline = now + LINGER_S + self.server.stall_s
         if not linger or self._eof or self._transport.is_closing():
             self._transport.close()
             return
@@ -428,7 +430,8 @@ class Connection(asyncio.Protocol):
         self.closed = True
         self.server.limit.idle.pop(self, None)
         http, self._http, self._tls = self._http, None, None
-        self._process, self._backlog = _discard, b""
+        self._process = _discard
+        self._backlog = b""
         if http is not None:
             http.abort()
 

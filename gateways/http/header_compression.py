@@ -57,9 +57,12 @@ class Decoder:
     def decode(self, block: bytes) -> tuple[list[Field], int, bool]:
         """Return the fields, their total size, and whether all are valid in a request. Raises CompressionError."""
         fields: list[Field] = []
-        entries, total, all_valid = self._entries, 0, True
+        entries = self._entries
+        total = 0
+        all_valid = True
         self.table_changed = False
-        position, end = 0, len(block)
+        position = 0
+        end = len(block)
         try:
             while position < end:
                 first = block[position]

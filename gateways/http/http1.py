@@ -190,27 +190,34 @@ class Http1:
         line = _REQUEST_LINE.match(buffer, 0, end)
         if line is None:
             raise _BadRequest("malformed HTTP request")
-        self._buffer, self._head_begun = buffer[end + 4 :], False
+        self._buffer = buffer[end + 4 :]
+        self._head_begun = False
         method, target, minor = line.groups()
-        lines, is_1_1, fields = buffer[line.end() : end], minor == b"1", self._previous_fields
+        lines = buffer[line.end() : end]
+        is_1_1 = minor == b"1"
+        fields = self._previous_fields
         if fields is None or fields.lines != lines or fields.is_1_1 != is_1_1:
             fields = _parse_fields(lines, is_1_1=is_1_1)
             self._previous_fields = fields if len(lines) <= CACHED_BYTES_MAX else None
-        connection, headers = self._connection, fields.headers.copy()
+        connection = self._connection
+        headers = fields.headers.copy()
         if target[0] != 0x2F and target != b"*":
             target, headers = _to_origin_form(target, headers)
         if len(connection.server.tasks) >= OPEN_MAX:
             raise _BadRequest("this node is serving too many requests; retry or use another node", 503)
         scope = build_scope(connection, "1.1" if is_1_1 else "1.0", method, target, headers)
         exchange = self._exchange = _Http1Exchange(connection, scope)
-        exchange.protocol, exchange.expects_continue = self, fields.expects_continue
+        exchange.protocol = self
+        exchange.expects_continue = fields.expects_continue
         self.keep_alive &= fields.keep_alive
         if fields.body_bytes is None:
             self._expecting = _CHUNK_SIZE
         elif fields.body_bytes:
-            self._expecting, self._remaining = _BODY, fields.body_bytes
+            self._expecting = _BODY
+            self._remaining = fields.body_bytes
         else:
-            self._expecting, exchange.request_complete = _RESPONSE, True
+            self._expecting = _RESPONSE
+            exchange.request_complete = True
         connection.mark_busy()
         exchange.dispatch()
 
@@ -225,7 +232,8 @@ class Http1:
             self._connection.start_head_timeout()
 
     def _parse_body(self, exchange: Exchange) -> None:
-        buffer, position = self._buffer, 0
+        buffer = self._buffer
+        position = 0
         while position < len(buffer) and self._expecting is not _RESPONSE:
             if self._expecting in (_BODY, _CHUNK_DATA):
                 part = buffer[position : position + self._remaining]
@@ -310,7 +318,8 @@ class _Http1Exchange(Exchange):
             connection.flush()
 
     def _send_head(self, status: int, application_headers: Headers) -> None:
-        protocol, is_1_1 = self.protocol, self.scope["http_version"] == "1.1"
+        protocol = self.protocol
+        is_1_1 = self.scope["http_version"] == "1.1"
         headers = [*application_headers, (b"date", self._connection.server.get_date())]
         self._has_body = status not in (204, 304) and self.scope["method"] != "HEAD"
         if self._has_body and b"content-length" not in dict(headers):

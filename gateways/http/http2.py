@@ -127,11 +127,13 @@ class Http2:
     def feed(self, data: bytes) -> None:
         """Process received bytes."""
         buffer = self._buffer + data
-        position, end = 0, len(buffer)
+        position = 0
+        end = len(buffer)
         try:
             while end - position >= 9 and not self._connection.closed:
                 length_and_type, flags, stream_id = _FRAME_HEADER.unpack_from(buffer, position)
-                length, kind = length_and_type >> 8, length_and_type & 0xFF
+                length = length_and_type >> 8
+                kind = length_and_type & 0xFF
                 if length > FRAME_BYTES_MAX:
                     raise _ConnectionError(_Code.FRAME_SIZE_ERROR)
                 start = position + 9
@@ -240,7 +242,8 @@ class Http2:
         return stream
 
     def _on_data(self, flags: int, stream_id: int, payload: bytes) -> None:
-        stream, size = self._find_stream(stream_id), len(payload)
+        stream = self._find_stream(stream_id)
+        size = len(payload)
         self._receive_window -= size
         if self._receive_window < 0:
             raise _ConnectionError(_Code.FLOW_CONTROL_ERROR)
@@ -315,7 +318,9 @@ class Http2:
             return
         method, target, headers, declared_bytes = request
         stream = _Stream(connection, build_scope(connection, "2", method, target, headers.copy()))
-        stream.protocol, stream.id, stream.declared_bytes = self, stream_id, declared_bytes
+        stream.protocol = self
+        stream.id = stream_id
+        stream.declared_bytes = declared_bytes
         self._streams[stream_id] = stream
         connection.mark_busy()
         if request is _TOO_LARGE:
@@ -455,7 +460,8 @@ def _parse_request(fields: Headers) -> _Request | None:
     """Return the request that the fields describe, or None if it is malformed."""
     by_name = dict(fields)
     count = 4 if b":authority" in by_name else 3
-    pseudo_headers, headers = dict(fields[:count]), fields[count:]
+    pseudo_headers = dict(fields[:count])
+    headers = fields[count:]
     if len(pseudo_headers) != count or not _PSEUDO_HEADERS.issuperset(pseudo_headers):
         return None
     for name, value in headers:
@@ -463,7 +469,8 @@ def _parse_request(fields: Headers) -> _Request | None:
             return None
         if name in _SINGLE_VALUED and value != by_name[name]:
             return None
-    method, target = by_name.get(b":method", b""), by_name.get(b":path", b"")
+    method = by_name.get(b":method", b"")
+    target = by_name.get(b":path", b"")
     if not _METHOD_AND_PATH.fullmatch(method + b" " + target):
         return None
     if b":authority" in by_name:
@@ -495,7 +502,8 @@ class _Stream(Exchange):
     async def send(self, event: Event) -> None:
         if self.aborted:
             raise ClientDisconnected
-        kind, protocol = event["type"], self.protocol
+        kind = event["type"]
+        protocol = self.protocol
         if kind == "http.response.start":
             self._start_response(event)
         elif self.response_complete:
@@ -533,7 +541,8 @@ class _Stream(Exchange):
         self.response_started = True
         if event.get("discard_body"):
             self.protocol.consume(self.buffered_bytes)
-            self._body, self.discards_body = b"", True
+            self._body = b""
+            self.discards_body = True
         if event.get("trailers"):
             self._has_trailers = True
             self.protocol.write_headers(self.id, head, 0)

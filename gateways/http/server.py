@@ -76,7 +76,8 @@ class Server:
         self._attaching: set[asyncio.Task[None]] = set()
         self._no_connections = asyncio.Event()
         self._accept_failed = self._paused = self._is_stopping = False
-        self._date_s, self._date = 0, b""
+        self._date_s = 0
+        self._date = b""
         self._sweeper = self.loop.call_later(SWEEP_INTERVAL_S, self._sweep)
         for listening in self.sockets:
             listening.setblocking(False)
@@ -116,7 +117,8 @@ class Server:
 
     def pause(self) -> None:
         """Stop accepting connections, and tell clients to reconnect: in HTTP/1, with their next response."""
-        self._paused, self.keep_alive = True, False
+        self._paused = True
+        self.keep_alive = False
         self._stop_accepting()
         for connection in list(self._connections):
             if not connection.is_http1:
@@ -124,12 +126,14 @@ class Server:
 
     def resume(self) -> None:
         """Accept connections again."""
-        self._paused, self.keep_alive = False, not self._is_stopping
+        self._paused = False
+        self.keep_alive = not self._is_stopping
         self._start_accepting()
 
     def disable_keep_alive(self) -> None:
         """Close each HTTP/1 connection with its next response from now on."""
-        self._is_stopping, self.keep_alive = True, False
+        self._is_stopping = True
+        self.keep_alive = False
 
     def close(self) -> None:
         """Close the listening sockets, and each connection after its requests in progress."""

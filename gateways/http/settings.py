@@ -142,7 +142,8 @@ def _find_proxy_problems(settings: ListenerSettings) -> Iterator[tuple[str, str]
             parse_networks(getattr(settings, field))
         except ValueError as error:
             yield field, f"{error}; write IP addresses or CIDR networks"
-    behavior, authorized = settings.proxy_protocol_behavior, settings.proxy_protocol_authorized_addrs
+    behavior = settings.proxy_protocol_behavior
+    authorized = settings.proxy_protocol_authorized_addrs
     if behavior in ("allow_authorized", "deny_unauthorized") and not authorized:
         yield "proxy_protocol_authorized_addrs", f"must list the load balancers when the behavior is {behavior}"
 

@@ -78,7 +78,8 @@ class Context:
         starts on a short-lived context that has only those keys, and then switches to the one with the certificate.
         """
         if now >= self._rotate_at:
-            self._tickets, self._rotate_at = _configure(self._settings), now + TICKET_KEY_LIFETIME_S
+            self._tickets = _configure(self._settings)
+            self._rotate_at = now + TICKET_KEY_LIFETIME_S
             self._tickets.set_timeout(TICKET_KEY_LIFETIME_S)
             self._tickets.set_tlsext_servername_callback(partial(_on_client_hello, self._identity))
         return self._tickets
@@ -215,7 +216,8 @@ class TlsSession:
 
         Call this with no bytes after the handshake, because the last handshake step may have received more records.
         """
-        ssl, parts = self._ssl, []
+        ssl = self._ssl
+        parts = []
         try:
             if received:
                 ssl.bio_write(received)
@@ -234,7 +236,8 @@ class TlsSession:
     def _count_records(self, received: bytes) -> int:
         """Follow the record boundaries, and return how many records begin or continue in `received`."""
         data = self._record_start + received
-        position, count = self._record_remaining, int(self._record_remaining > 0)
+        position = self._record_remaining
+        count = int(self._record_remaining > 0)
         while position + _RECORD_HEADER_BYTES <= len(data):
             position += _RECORD_HEADER_BYTES + (data[position + 3] << 8 | data[position + 4])
             count += 1

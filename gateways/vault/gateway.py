@@ -118,7 +118,9 @@ class VaultGateway:
         self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
     ) -> VaultResponse | None:
         """Return the response, or None if it was already streamed."""
-        method, path, source = scope["method"], path_of(scope["raw_path"]), (scope, headers)
+        method = scope["method"]
+        path = path_of(scope["raw_path"])
+        source = (scope, headers)
         if VAULT_MODE.get():
             if clean := clean_path(scope["raw_path"], path):
                 return VaultResponse(307, headers=((b"location", _with_query(clean, scope)),))
@@ -224,7 +226,8 @@ def _encode(response: Response, parsed: VaultRequest, call: Call) -> VaultRespon
 
 def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:
     """Parse the request, including the credentials that some logins send in the Authorization header."""
-    kind, accept = headers.get("content_type", ""), headers.get("accept", "")
+    kind = headers.get("content_type", "")
+    accept = headers.get("accept", "")
     parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
     if scope["method"] == "HEAD" or scope["raw_path"][-1:] == b"/":
         parsed = _with_read_form(parsed, scope)

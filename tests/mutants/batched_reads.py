@@ -14,12 +14,27 @@ _COUNTED = f"{_UNIT}a_read_that_a_worker_or_another_node_has_counted_is_not_coun
 _CHECKS = {
     ("core/reads/batch.py", "BatchReader._check"): [
         ("token_expiry", "self._find_grant(request, now)", "self._find_grant(request, LONG_AGO)", _CHANGES),
-        ("unknown_parameters", "resolved.ignored", "False", _UNUSUAL),
+        ("unknown_parameters", "if resolved.ignored: continue", "if False: continue", _UNUSUAL),
     ],
     ("core/reads/batch.py", "BatchReader._find_grant"): [
-        ("wrapping", "request.wrap_ttl_s", "False", f"{_UNIT}a_response_is_wrapped_on_request"),
-        ("request_ids", "request.request_id is not None", "False", _UNUSUAL),
-        ("forwarding", "request.forwarded_by", "False", _COUNTED),
+        (
+            "wrapping",
+            "request.operation is not _READ or request.wrap_ttl_s or request.request_id is not None",
+            "request.operation is not _READ or False or request.request_id is not None",
+            f"{_UNIT}a_response_is_wrapped_on_request",
+        ),
+        (
+            "request_ids",
+            "request.operation is not _READ or request.wrap_ttl_s or request.request_id is not None",
+            "request.operation is not _READ or request.wrap_ttl_s or False",
+            _UNUSUAL,
+        ),
+        (
+            "forwarding",
+            "request.forwarded_by or request.prepared is not None",
+            "False or request.prepared is not None",
+            _COUNTED,
+        ),
     ],
     ("core/reads/batch.py", "BatchReader._fetch"): [
         ("a_racing_write", "view.is_unchanged", "True", _RACE),
@@ -59,8 +74,8 @@ _CHECKS = {
     ("core/core.py", "Core.read_batch"): [
         (
             "the_replication_role",
-            "self.check_serving()",
-            "pass",
+            "try: self.check_serving()\nexcept HoldfastError: return {}",
+            "try: pass\nexcept HoldfastError: return {}",
             f"{_UNIT}a_cluster_that_stops_serving_serves_no_batch",
         ),
     ],
@@ -68,7 +83,12 @@ _CHECKS = {
         ("the_clients_host", "(key, _host(request))", "key", _CHANGES),
     ],
     ("core/pipeline/admission.py", "Admission._cache_for_batches"): [
-        ("staged_network_rules", "target.call.network_rule_counted", "False", _CHANGES),
+        (
+            "staged_network_rules",
+            "target.call.network_rule_counted or self.network.open_until",
+            "False or self.network.open_until",
+            _CHANGES,
+        ),
         (
             "a_siblings_network_rule",
             "await self.network.has_rules_within(target, admitted.route.mount_path)",
@@ -77,15 +97,30 @@ _CHECKS = {
         ),
     ],
     ("engines/kv/batch_reads.py", "_find_version"): [
-        ("resource_policies", "secret.guarded", "False", _CHANGES),
+        (
+            "resource_policies",
+            "secret is None or not secret.id or secret.guarded or secret.deleted is not None",
+            "secret is None or not secret.id or False or secret.deleted is not None",
+            _CHANGES,
+        ),
         ("deleted_secrets", "secret.deleted is not None", "False", _CHANGES),
         ("deleted_versions", "version.readable(now)", "True", _CHANGES),
         ("disabled_versions", "version.attributes.disabled", "False", _CHANGES),
-        ("transit_keys", "version.key", "False", _CHANGES),
+        (
+            "transit_keys",
+            "version is None or version.key or version.attributes.disabled or not version.readable(now)",
+            "version is None or False or version.attributes.disabled or not version.readable(now)",
+            _CHANGES,
+        ),
         ("stages", "select_version(dict(read.data), secret) != number", "False", _CHANGES),
     ],
     ("engines/kv/batch_reads.py", "_read_plain"): [
-        ("the_stored_form", "one.cached.secret.versions[one.number].form", "False", _CHANGES),
+        (
+            "the_stored_form",
+            "stored is None or one.cached.secret.versions[one.number].form or not is_plain_json(stored)",
+            "stored is None or False or not is_plain_json(stored)",
+            _CHANGES,
+        ),
     ],
     ("engines/kv/batch_reads.py", "_read_detailed"): [
         (
@@ -105,7 +140,12 @@ _CHECKS = {
         ),
     ],
     ("gateways/batched_reads.py", "BatchedReads._parse"): [
-        ("cors", "settings.allowed_origins", "False", _CHANGES),
+        (
+            "cors",
+            "settings.allowed_origins and b'origin' in dict(scope['headers'])",
+            "False and b'origin' in dict(scope['headers'])",
+            _CHANGES,
+        ),
         ("proxies", "rules.forwarded_for is not None", "False", _CHANGES),
         ("audited_headers", "select_audited_headers(scope['headers'], settings.audited_headers)", "()", _CHANGES),
     ],
@@ -116,8 +156,8 @@ _CHECKS = {
     ("server/workers/worker_core.py", "WorkerCore.read_batch"): [
         (
             "a_paused_node",
-            "await self.main.synchronize()",
-            "pass",
+            "try: await self.main.synchronize()\nexcept HoldfastError: return {}",
+            "try: pass\nexcept HoldfastError: return {}",
             "tests/unit/server/workers/test_server_workers.py::test_a_batch_waits_for_the_main_process",
         ),
     ],
