@@ -23,7 +23,12 @@ MUTANTS = (
     Mutant(
         "last_unsealed_voter_is_removed",
         "a membership change ends all service without a warning",
-        Edit("server/sys/raft.py", "RaftPaths._remove", "await self._check_service_remains(ctx)", ""),
+        Edit(
+            "server/sys/raft.py",
+            "RaftPaths._remove",
+            "node_id = node_id_of(ctx.data['server_id'], field='server_id')\nawait self._check_service_remains(ctx)",
+            "node_id = node_id_of(ctx.data['server_id'], field='server_id')",
+        ),
         (_TEST + "last_ready_voter_leaves_only_with_force",),
     ),
     Mutant(

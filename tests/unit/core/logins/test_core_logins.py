@@ -158,7 +158,7 @@ async def test_auth_methods_users_and_lockouts_are_isolated_by_namespace() -> No
         token = (await login(node, password="another password", **team)).auth["client_token"]  # type: ignore[index]
         assert (await node.ask("read", "auth/token/lookup-self", token=token, **team))["type"] == kind
         with pytest.raises(PermissionDenied):
-            await node.ask("read", "auth/token/lookup-self", token=token)
+            await node.ask("read", "cubbyhole/a", token=token)
         with pytest.raises(Unauthenticated):
             await node.ask("read", "auth/token/lookup-self", token=token.rpartition(".")[0])
     for _ in range(THRESHOLD):
