@@ -45,7 +45,7 @@ _SHA256 = re.compile(r"[0-9a-f]{64}")
 _DIGEST = {"digest": Text("SHA-256 digest of the snapshot, in lowercase hexadecimal.", required=True)}
 _BEGIN = {
     **_DIGEST,
-    "strict_policies": Boolean("Keep the stricter rules for lists and templates, because the source is OpenBao."),
+    "strict_rules": Boolean("Keep the stricter rules for lists and templates, because the source is OpenBao."),
 }
 _FINISH = {
     **_DIGEST,
@@ -105,9 +105,9 @@ class ImportEngine:
             dropping = (await mount_table(txn, ROOT)).dropping
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable({}, dropping).encode())  # removes the unused secret/
             if compatibility.knows_vault_mode(await txn.feature_level()):
-                if strict := bool(ctx.data["strict_policies"]):
+                if strict := bool(ctx.data["strict_rules"]):
                     (await txn.feature_level()).require(FeatureLevel.V0_5, "importing OpenBao's policies")
-                store_vault_mode(txn, enabled=True, strict_policies=strict)
+                store_vault_mode(txn, enabled=True, strict_rules=strict)
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)
         if state.phase is not Phase.IMPORTING:

@@ -205,7 +205,7 @@ class Acl:
 
     @classmethod
     def union(cls, acls: Sequence[Acl], *, vault_mode: bool = False, strict: bool = False) -> Acl:
-        """Combine compiled policies whose templates are not rendered. strict: see `Setting.strict_policies`."""
+        """Combine compiled policies whose templates are not rendered. strict: see `Setting.strict_rules`."""
         union = cls({})
         union.vault_mode = vault_mode
         union.is_loose = vault_mode and not strict

@@ -393,7 +393,7 @@ class _CapabilityQueries:
         self, view: StorageView, scope: Scope, names: Sequence[str], holder: _PolicyHolder | None
     ) -> Acl:
         stored = await self._policies.acl(_tree(view), scope if holder is None else holder.scope, names)
-        acl = Acl.union([stored], vault_mode=True, strict=(await read_setting(_tree(view))).strict_policies)
+        acl = Acl.union([stored], vault_mode=True, strict=(await read_setting(_tree(view))).strict_rules)
         if holder is None or holder.identity is None:
             return acl
         return await self._policies.render(acl, partial(acl.fill, holder.identity.subject))

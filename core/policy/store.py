@@ -157,7 +157,7 @@ class StoredPolicies:
                 await asyncio.sleep(0)
         blocking = [acl for acl in acls if isinstance(acl, _Blocking)]
         mode = await read_setting(txn)
-        return Acl.union(blocking or acls, vault_mode=mode.enabled, strict=mode.strict_policies)
+        return Acl.union(blocking or acls, vault_mode=mode.enabled, strict=mode.strict_rules)
 
     async def render(self, acl: Acl, patterns: Callable[[], Filled]) -> Acl:
         """Add an ACL's rendered templates without caching the result, in a thread if there are many."""

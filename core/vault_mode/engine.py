@@ -28,7 +28,7 @@ _HELP = "Vault mode, in which Holdfast follows Vault where release 0.3.0 behaved
 _POLICY_SUBJECTS = ("lists", "templates")
 _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),
-    "strict_policies": Boolean(
+    "strict_rules": Boolean(
         "Keep the stricter rules for lists and templates in Vault mode, as OpenBao does. Unchanged if omitted."
     ),
     "dry_run": Boolean("Only report what would change, including the policies whose access would widen or narrow."),
@@ -53,7 +53,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: AR
 
 
 def _describe(setting: Setting) -> dict[str, bool]:
-    return {"enabled": setting.enabled} | ({"strict_policies": True} if setting.strict_policies else {})
+    return {"enabled": setting.enabled} | ({"strict_rules": True} if setting.strict_rules else {})
 
 
 def _follows_vault(setting: Setting, subject: str) -> bool:
@@ -65,13 +65,13 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
     if ROOT_POLICY not in ctx.caller.token_policies:
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
     current = await read_setting(view)
-    strict = ctx.data["strict_policies"]
-    wanted = Setting(enabled=ctx.data["enabled"], strict_policies=current.strict_policies if strict is None else strict)
+    strict = ctx.data["strict_rules"]
+    wanted = Setting(enabled=ctx.data["enabled"], strict_rules=current.strict_rules if strict is None else strict)
     if wanted == current:
         return Response(data={**_describe(wanted), "changes": []})
     (await view.feature_level()).require(FeatureLevel.V0_4, "Vault mode")
-    if wanted.strict_policies:
-        (await view.feature_level()).require(FeatureLevel.V0_5, "strict_policies")
+    if wanted.strict_rules:
+        (await view.feature_level()).require(FeatureLevel.V0_5, "strict_rules")
     before = partial(_follows_vault, current)
     after = partial(_follows_vault, wanted)
     changes = [
@@ -80,7 +80,7 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
         if before(subject) != after(subject)
     ]
     if not ctx.data["dry_run"]:
-        store_vault_mode(view, enabled=wanted.enabled, strict_policies=wanted.strict_policies)
+        store_vault_mode(view, enabled=wanted.enabled, strict_rules=wanted.strict_rules)
         return Response(data={**_describe(wanted), "changes": changes})
     policies = [
         {

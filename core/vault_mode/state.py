@@ -17,14 +17,14 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     """The stored record."""
 
     enabled: bool
-    strict_policies: bool = False
+    strict_rules: bool = False
     """Lists and templates keep the rules of the mode being off, which are OpenBao's too. Needs feature level 4."""
     format: int = FORMAT
 
     @property
     def loosens_policies(self) -> bool:
         """Whether lists and templates follow Vault's rules."""
-        return self.enabled and not self.strict_policies
+        return self.enabled and not self.strict_rules
 
 
 def read_setting(txn: Transaction) -> Awaitable[Setting]:
@@ -46,6 +46,6 @@ def _decode(record: bytes | None) -> Setting:
     return decode_record(record, Setting, "the setting of Vault mode") or Setting(enabled=False)
 
 
-def store_vault_mode(txn: Transaction, *, enabled: bool, strict_policies: bool = False) -> None:
+def store_vault_mode(txn: Transaction, *, enabled: bool, strict_rules: bool = False) -> None:
     """Write the setting. Enabling it needs feature level 3, because earlier releases would ignore it."""
-    txn.put(SETTING_PATH, msgspec.msgpack.encode(Setting(enabled=enabled, strict_policies=strict_policies)))
+    txn.put(SETTING_PATH, msgspec.msgpack.encode(Setting(enabled=enabled, strict_rules=strict_rules)))

@@ -24,8 +24,8 @@ It is off unless you choose it. A snapshot import turns it on. So do `vault_mode
 follow their primary. Holdfast's security restrictions hold in both modes. Responses and statuses change only on Vault's
 HTTP API; rights and the audit log change for every protocol.
 
-An import from OpenBao also sets `strict_policies`: the rows "lists" and "templates" then stay off, as in OpenBao. To
-change that, run `holdfast write sys/config/vault-mode enabled=true strict_policies=false`.
+An import from OpenBao also sets `strict_rules`: the rows "lists" and "templates" then stay off, as in OpenBao. To
+change that, run `holdfast write sys/config/vault-mode enabled=true strict_rules=false`.
 Add `dry_run=true` for a preview."""
 
 CAPABILITIES = """\

@@ -84,7 +84,7 @@ def check_cluster(client: Client) -> Catalog:
 
 def begin_import(client: Client, barrier: Barrier) -> None:
     """Stop an empty cluster from serving requests, or resume an interrupted import of the same snapshot."""
-    rules = {"strict_policies": True} if is_openbao(Records.open(barrier)) else {}
+    rules = {"strict_rules": True} if is_openbao(Records.open(barrier)) else {}
     client.logical.write("sys/import/begin", {"digest": barrier.archive.digest, **rules})
 
 

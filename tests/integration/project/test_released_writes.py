@@ -15,8 +15,8 @@ pytestmark = pytest.mark.slow
 EXEMPT: dict[Parameter, str] = {
     Parameter("sys/replication/dr/secondary/promote", "async"): "not stored; 0.4.0 always acts as if it were set",
     Parameter("sys/replication/performance/secondary/promote", "async"): "likewise",
-    Parameter("sys/config/vault-mode", "strict_policies"): "needs level 4, but this check does not write the route",
-    Parameter("sys/import/begin", "strict_policies"): "likewise",
+    Parameter("sys/config/vault-mode", "strict_rules"): "needs level 4, but this check does not write the route",
+    Parameter("sys/import/begin", "strict_rules"): "likewise",
     Parameter("sys/storage/raft/demote", "force"): "not stored; 0.4.0 lacks the check that it overrides",
     Parameter("transit/keys/sample/config", "rotation_policy"): "only displayed",
     Parameter("kv-v2/metadata/sample", "replica_key_ids"): "only displayed",

@@ -23,7 +23,7 @@ def translate(scope: Scope) -> Iterator[Step]:
     if any(records.names("sys/policy-egp/")):
         raise Unsupported("Holdfast cannot enforce Sentinel endpoint policies: replace them with ACL policies in Vault")
     if not scope.namespace.path and is_openbao(records):
-        scope.note("Vault mode", "strict_policies", "the source is OpenBao, so lists and templates keep its rules")
+        scope.note("Vault mode", "strict_rules", "the source is OpenBao, so lists and templates keep its rules")
     records.ignore(*(f"sys/policy/{name}" for name in _BUILT_IN))
     for name in records.names("sys/policy/"):
         if name not in _BUILT_IN:

@@ -54,7 +54,7 @@ def test_import_keeps_openbaos_rules_and_oidc_clients(source: tuple[Path, str, s
         for status in (403, 200):
             assert cluster.request("LIST", "kv/payroll", token=token).status_code == status
             assert cluster.request("GET", "kv/eu/web/db", token=token).status_code == status
-            cluster.write("sys/config/vault-mode", enabled=True, strict_policies=False)
+            cluster.write("sys/config/vault-mode", enabled=True, strict_rules=False)
 
 
 @pytest.mark.exhaustive

@@ -44,19 +44,19 @@ async def test_enabling_needs_feature_level_3() -> None:
         await node.ask("update", PATH, {"enabled": True})
 
 
-async def test_strict_policies_outlast_the_mode_and_can_be_lifted() -> None:
+async def test_strict_rules_outlast_the_mode_and_can_be_lifted() -> None:
     node = await CoreNode().bootstrap()
     await node.ask("update", "sys/mounts/kv", {"type": "kv"}, lenient=True)
     await node.ask("update", "kv/payroll/db", {"a": "b"})
     policy = 'path "kv/*" { capabilities = ["list"] }\npath "kv/payroll/*" { capabilities = ["deny"] }'
     await node.ask("update", "sys/policies/acl/staff", {"policy": policy})
     token = (await node.auth("auth/token/create", {"policies": ["staff"]}))["client_token"]
-    for data in ({"enabled": True, "strict_policies": True}, {"enabled": False}, {"enabled": True}):
+    for data in ({"enabled": True, "strict_rules": True}, {"enabled": False}, {"enabled": True}):
         assert (await node.ask("update", PATH, data | {"dry_run": True}))["policies"] == []
         await node.ask("update", PATH, data)
         with pytest.raises(PermissionDenied):
             await node.ask("list", "kv/payroll", token=token)
-    lifted = {"enabled": True, "strict_policies": False}
+    lifted = {"enabled": True, "strict_rules": False}
     preview = await node.ask("update", PATH, lifted | {"dry_run": True})
     assert [change["subject"] for change in preview["changes"]] == ["lists", "templates"]
     assert [(impact["policy"], impact["access"]) for impact in preview["policies"]] == [("staff", "widens")]
@@ -65,9 +65,9 @@ async def test_strict_policies_outlast_the_mode_and_can_be_lifted() -> None:
 
 
 @pytest.mark.parametrize(("path", "data"), [(PATH, {"enabled": True}), ("sys/import/begin", {"digest": "0" * 64})])
-async def test_strict_policies_need_feature_level_4(path: str, data: dict[str, object]) -> None:
+async def test_strict_rules_need_feature_level_4(path: str, data: dict[str, object]) -> None:
     node = await CoreNode().bootstrap()
     await node.ask("delete", "sys/mounts/secret")
     await set_level(node, FeatureLevel.V0_4)
     with pytest.raises(FailedPrecondition, match="feature level 4"):
-        await node.ask("update", path, data | {"strict_policies": True})
+        await node.ask("update", path, data | {"strict_rules": True})
