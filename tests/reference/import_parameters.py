@@ -20,13 +20,19 @@ A parameter's kind is "duration", "flag", "nonzero" if it rejects Go's zero valu
 PARAMETERS: dict[str, dict[str, str]] = {
 '''
 
+_DEFAULTS = """}
+
+# The defaults that are not empty.
+DEFAULTS: dict[str, dict[str, object]] = {
+"""
+
 _SYSTEM = ("sys/config/cors", "sys/quotas/")
 _NOT_TRANSLATED_BY_FIELD = ("sys/", "secret/", "kv/", "generic/", "openldap/", "cubbyhole/", "pki/managed/")
 
 
 def source() -> str:
     """Return what FILE should contain."""
-    lines = []
+    lines, default_lines = [], []
     for template, item in sorted(openapi_paths().items()):
         path = re.sub(r"\{[^}]*\}", "*", template.lstrip("/"))
         is_object = "get" in item and "*" not in path[:-1]
@@ -40,7 +46,18 @@ def source() -> str:
             }
             assert len({name.replace("_", "").lower() for name in kinds}) == len(kinds), f"{path} has ambiguous names"
             lines.append(f'    "{path}": {json.dumps(kinds)},\n')
-    return f"{_HEADER}{''.join(lines)}}}\n"
+            if defaults := {name: value for name in kinds if (value := _default(schema["properties"][name]))}:
+                default_lines.append(f'    "{path}": {_literal(defaults)},\n')
+    return f"{_HEADER}{''.join(lines)}{_DEFAULTS}{''.join(default_lines)}}}\n"
+
+
+def _default(schema: Json) -> object:
+    return schema.get("default") or schema.get("x-holdfast-initial")
+
+
+def _literal(values: Json) -> str:
+    items = (f'"{name}": {True if value is True else json.dumps(value)}' for name, value in values.items())
+    return f"{{{', '.join(items)}}}"
 
 
 def _kind(schema: Json, *, required: bool) -> str:

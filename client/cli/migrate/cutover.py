@@ -24,6 +24,10 @@ if TYPE_CHECKING:
     from holdfast.client.sync import Client
     from holdfast.common.migration.findings import Finding
 
+_OTHER_SETTINGS = (
+    "ACME accounts, the EC2 access list, lease count quotas, the options of audit devices, and the settings under sys/"
+    " other than mounts, policies, rate limits and CORS"
+)
 _NOT_COMPARED = (
     "user passwords: a password that was changed after the snapshot is not detected",
     "the credentials that engines and auth methods use for other systems: a rotate-root is not detected",
@@ -32,11 +36,13 @@ _NOT_COMPARED = (
     "private keys, TOTP keys and MFA secrets",
     "the data of deleted KV versions",
     "user lockouts",
-    "the configuration of engines and auth methods, apart from the main settings of mounts, roles and connections",
+    "the settings of RabbitMQ roles",
+    _OTHER_SETTINGS,
 )
 _NOT_COMPARED_WITH_SNAPSHOT = (
     "the cluster's copy of passwords, lockouts, private keys, TOTP and MFA secrets, cubbyholes and wrapped responses",
-    "the cluster's copy of the configuration and credentials of engines and auth methods, apart from the main settings",
+    "the cluster's copy of the credentials that engines and auth methods use for other systems",
+    _OTHER_SETTINGS,
 )
 
 

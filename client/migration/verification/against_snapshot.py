@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
+import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -15,9 +17,12 @@ from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.registry import is_supported
 from holdfast.client.migration.verification import mounts, namespaces, stored
-from holdfast.client.migration.verification.comparison import Recorder, select
-from holdfast.client.migration.verification.mounts import Collection
+from holdfast.client.migration.verification.comparison import Pair, Recorder
+from holdfast.client.migration.verification.objects import Objects, find_objects
+from holdfast.client.migration.verification.properties import select
+from holdfast.client.migration.verification.stored_settings import find_settings
 from holdfast.client.migration.verification.stores import ClusterStore, Data
+from holdfast.common.migration import kinds
 from holdfast.proto.errors import HoldfastError, NotFound, Unauthenticated, Unavailable
 
 _EXPIRY_MARGIN_S = 2
@@ -25,6 +30,8 @@ _EXPIRY_MARGIN_S = 2
 
 _NOT_STORED_POLICIES = frozenset(("root", "response-wrapping", "control-group"))
 _NOT_MOUNTED = ("system", "identity", "cubbyhole", "agent_registry")
+_BUILT_IN = {"OIDC key": {"default"}, "OIDC provider": {"default"}, "OIDC assignment": {"allow_all"}}
+"""The objects that exist without a record."""
 _OWN_ENTITY = re.compile(r'"identity/entity/(id|name)/\{\{identity\.entity\.\1\}\}"')
 """The templates in Vault's default policy."""
 
@@ -43,7 +50,8 @@ class SnapshotComparison:
 
     def compare(self, source: Sequence[Namespace], tokens: Iterable[stored.Token], own_accessor: str) -> None:
         """Compare everything. own_accessor: that of the cluster's token, which the snapshot need not have."""
-        self._compare_collection("quota", "", source[0].records, namespaces.QUOTAS)
+        for kind in namespaces.CLUSTER_KINDS:
+            self.compare_objects(Objects(kind, ""), source[0].records)
         devices = {device.path: dict[str, object]() for device in source[0].find_mounts("audit")}
         enabled = self._cluster.read("sys/audit") or {}
         self._compare("audit device", "", devices, (), lambda path: {} if rules.audit_path(path) in enabled else None)
@@ -77,11 +85,13 @@ class SnapshotComparison:
         }
         listed = set(self._walk("policy", f"{path}sys/policies/acl/")) - _NOT_STORED_POLICIES
         self._compare("policy", path, policies, listed, partial(namespaces.describe_policy, path, cluster))
-        self._compare_collection("password policy", path, namespace.records, namespaces.PASSWORD_POLICIES)
+        self.compare_objects(Objects(kinds.PASSWORD_POLICIES, path), namespace.records)
         entities: Mapping[str, Data] = {}
         groups: Mapping[str, Data] = {}
         for mount in namespace.find_mounts("mounts", "identity"):
             entities, groups = stored.read_identities(mount)
+            for object_kind in kinds.OIDC:
+                self.compare_objects(Objects(object_kind, path), mount.records)
         for kind, expected, describe in (
             ("entity", entities, partial(namespaces.describe_entity, {})),
             ("group", groups, namespaces.describe_group),
@@ -124,8 +134,8 @@ class SnapshotComparison:
 
     def _compare_contents(self, namespace: Namespace, mount: Mount) -> None:
         base, cluster = namespace.path + mount.api_path, self._cluster
-        for collection in mounts.find_collections(mount.api_path, mount.type):
-            self._compare_collection(f"{mount.type} {collection.noun}", base, mount.records, collection)
+        for objects in find_objects(namespace.path, mount.api_path, mount.type):
+            self.compare_objects(objects, mount.records)
         if mount.type != "token" and not is_supported(mount):
             self._compare_plugin_storage(namespace, mount)
         if mount.type == "kv":
@@ -177,26 +187,24 @@ class SnapshotComparison:
             self._recorder.record("secret", base, path, None, extra)
         self._sample("secret", base, paths)
 
-    def _compare_collection(self, kind: str, base: str, records: Records, collection: Collection) -> None:
-        folder, list_path = collection.records or collection.list_path, base + collection.list_path
-        if collection.fields:
-            objects = stored.read_objects(records, folder)
-            expected = {name: stored.select_settings(content, collection.fields) for name, content in objects}
-        else:
-            expected = {mounts.to_listed_name(collection, name): {} for name in records.names(folder)}
-        if kind == "transit key":
-            expected.pop("import/wrapping-key", None)  # stored as a key, but served at another path
-        listed = set(self._walk(kind, list_path))
-        if not expected and collection.noun == "issuer" and "config/ca_bundle" in records:
+    def compare_objects(self, objects: Objects, records: Records) -> None:
+        """Compare the objects of one kind. records: those of their mount or namespace."""
+        expected = _read_records(objects, records)
+        listed = set(self._walk(objects.label, objects.prefix) if objects.kind.is_collection else expected)
+        listed -= _BUILT_IN.get(objects.label, set()) - expected.keys()
+        if not expected and objects.label in ("pki issuer", "pki key") and "config/ca_bundle" in records:
             return  # the CA of a Vault before 1.11 has no ID
-        if collection.noun == "revocation":  # Vault does not always store a revoked issuer under revoked/
+        if objects.label == "pki revocation":  # Vault does not always store a revoked issuer under revoked/
             issuers = stored.read_objects(records, "config/issuer/")
             listed -= {issuer.get("serial_number") for _, issuer in issuers if issuer.get("revoked")} - expected.keys()
 
-        def describe(name: str) -> Data | None:
-            return mounts.describe_listed(self._cluster, base, collection, name) if name in listed else None
+        def read(name: str) -> Pair:
+            found = objects.describe(self._cluster, name) if name in listed else None
+            return find_settings(objects, expected[name], found or {}) if name in expected else None, found
 
-        self._compare(kind, list_path, expected, listed, describe, base=base)
+        self._recorder.compare_each(
+            objects.label, objects.prefix, sorted({*expected, *listed}), read, base=objects.base
+        )
 
     def _compare(
         self,
@@ -206,16 +214,15 @@ class SnapshotComparison:
         listed: Iterable[str],
         describe: Callable[[str], Data | None],
         *,
-        base: str | None = None,
         expiry: str = "",
     ) -> None:
         """Compare objects that are read one at a time. expiry: the property after whose time an object is gone."""
 
-        def read(name: str) -> tuple[Data | None, Data | None]:
+        def read(name: str) -> Pair:
             found = describe(name)
             return mounts.unless_expired(expected.get(name), expiry) if expiry else expected.get(name), found
 
-        self._recorder.compare_each(kind, prefix, sorted({*expected, *listed}), read, base=base)
+        self._recorder.compare_each(kind, prefix, sorted({*expected, *listed}), read)
 
     def _walk(self, kind: str, path: str, folder: str = "") -> Iterator[str]:
         try:
@@ -233,6 +240,24 @@ class SnapshotComparison:
         self.samples[kind, prefix] = list(names[:: max(1, -(-len(names) // self._sample_size))])
 
 
+def _read_records(objects: Objects, records: Records) -> dict[str, Data]:
+    """Return the records of a kind, by the names under which the API lists them."""
+    location = objects.kind.vault_record or objects.kind.path
+    if not objects.kind.is_collection:
+        with suppress(*DECODING_ERRORS):
+            return {"": dict(records.json(location))} if location in records else {}
+        return {}
+    if objects.label == "aws denied role tag":
+        with suppress(*DECODING_ERRORS):
+            return {base64.b64decode(name).decode(): {} for name in records.names(location)}
+    if not objects.has_settings:  # serial numbers are stored with hyphens
+        return {name.replace("-", ":"): {} for name in records.names(location)}
+    found = dict(stored.read_objects(records, location))
+    if objects.label == "transit key":
+        found.pop("import/wrapping-key", None)  # stored as a key, but served at another path
+    return found
+
+
 def _to_token(found: Mapping[str, Data], accessor: str) -> Data | None:
     if (token := found.get(accessor)) is None:
         return None
@@ -244,7 +269,8 @@ def _to_token(found: Mapping[str, Data], accessor: str) -> Data | None:
 def _describe_mount(mount: Mount) -> Data:
     properties = {"accessor": mount.accessor or None, "type": mount.written_type.removeprefix("ns_")}
     with suppress(*DECODING_ERRORS):
-        return {**properties, **stored.select_settings(mount.entry["config"], ("default_lease_ttl", "max_lease_ttl"))}
+        config = mount.entry["config"]
+        return {**properties, **{name: math.ceil(config.get(name, 0) / 10**9) or None for name in rules.TTLS}}
     return properties
 
 

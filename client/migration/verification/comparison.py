@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
 from itertools import islice
-from typing import Any
 
+from holdfast.client.migration.verification.properties import find_changed
 from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.client.migration.verification.stores import Data, Store
-from holdfast.common import json_codec
 from holdfast.common.migration.findings import Finding, Severity
 from holdfast.proto.errors import HoldfastError, Unauthenticated, Unavailable
 
@@ -22,10 +19,7 @@ _PENDING_MAX = 256
 
 _PROGRESS_EVERY = 256
 _ABSENT = object()
-_Pair = tuple[Data | None, Data | None]
-
-_TIME_TOLERANCE = timedelta(seconds=1)
-"""Holdfast stores TTLs in whole seconds."""
+Pair = tuple[Data | None, Data | None]
 
 Describe = Callable[[Store, str], Data | None]
 """Returns the properties of a named object that must be equal in both stores; None if the store lacks the object."""
@@ -60,14 +54,14 @@ class Recorder:
         self._count = 0
 
     def compare_each(
-        self, kind: str, prefix: str, names: Iterable[str], read: Callable[[str], _Pair], *, base: str | None = None
+        self, kind: str, prefix: str, names: Iterable[str], read: Callable[[str], Pair], *, base: str | None = None
     ) -> None:
         """Compare objects concurrently. read: returns an object's properties in the source and in the cluster."""
 
-        def read_confirmed(name: str) -> _Pair | HoldfastError:
+        def read_confirmed(name: str) -> Pair | HoldfastError:
             try:
                 pair = read(name)  # a difference is read again, because a token can expire between the two reads
-                return read(name) if (pair[0] is None) != (pair[1] is None) or _find_changed(*pair) else pair
+                return read(name) if (pair[0] is None) != (pair[1] is None) or find_changed(*pair) else pair
             except (Unavailable, Unauthenticated):
                 raise
             except HoldfastError as error:
@@ -104,16 +98,17 @@ class Recorder:
             self._progress(self._count)
         if source == target:
             return
+        names = (prefix + name, (prefix if base is None or not name else base) + name.replace(":", "-"))
         if source is None:
             problem, is_reported = "only in Holdfast", False
         elif target is None:
-            names = (prefix + name, (prefix if base is None else base) + name.replace(":", "-"))
             is_accessor = kind in ("token", "secret ID")
             problem = "only in Vault"
             is_reported = self.reported.explains_absence(kind, (*names, name) if is_accessor else names)
-        elif changed := _find_changed({**dict.fromkeys(target, _ABSENT), **source} if exact else source, target):
+        elif changed := find_changed({**dict.fromkeys(target, _ABSENT), **source} if exact else source, target):
             problem = f"differs in {', '.join(changed)}"
             is_reported = self.reported.explains_change(kind, prefix + name, changed)
+            is_reported |= self.reported.explains_substitute(kind, names, changed)
         else:
             return
         found = self.result.reported if is_reported else self.result.differences
@@ -122,6 +117,18 @@ class Recorder:
     def fail(self, kind: str, name: str, problem: str) -> None:
         """Record a difference."""
         self.result.differences.append(Finding(Severity.DIFFERENT, kind, name, problem))
+
+
+def align_all(source: Data | None, target: Data | None) -> Pair:
+    """Compare the properties that either side has."""
+    return source if source is None or target is None else {**dict.fromkeys(target), **source}, target
+
+
+def align_common(source: Data | None, target: Data | None) -> Pair:
+    """Compare the properties that both sides have. Each product and release returns some of its own."""
+    if source is None or target is None:
+        return source, target
+    return {name: value for name, value in source.items() if name in target}, target
 
 
 class Comparison:
@@ -141,13 +148,19 @@ class Comparison:
         self._samples = samples
 
     def compare(
-        self, kind: str, prefix: str, names: Iterable[str], describe: Describe, *, base: str | None = None
+        self,
+        kind: str,
+        prefix: str,
+        names: Iterable[str],
+        describe: Describe,
+        *,
+        base: str | None = None,
+        align: Callable[[Data | None, Data | None], Pair] = align_all,
     ) -> None:
         """Compare the named objects. See `Recorder.record` for `prefix` and `base`."""
 
-        def read(name: str) -> _Pair:
-            source, target = describe(self.source, name), describe(self.target, name)
-            return source if source is None or target is None else {**dict.fromkeys(target), **source}, target
+        def read(name: str) -> Pair:
+            return align(describe(self.source, name), describe(self.target, name))
 
         if (kind, prefix) in self._samples:
             names = dict.fromkeys(self._samples[kind, prefix])
@@ -170,35 +183,3 @@ class Comparison:
                 yield from self.walk_both(kind, path, folder + key)
             else:
                 yield folder + key
-
-
-def _find_changed(source: Data | None, target: Data | None) -> list[str]:
-    if source is None or target is None:
-        return []
-    return [name for name, value in source.items() if not _is_equal(value, target.get(name))]
-
-
-def _is_equal(source: Any, target: Any) -> bool:
-    if isinstance(source, datetime) and isinstance(target, datetime):
-        return abs(source - target) <= _TIME_TOLERANCE
-    if isinstance(source, str) and isinstance(target, frozenset):  # an old record has a list as one string
-        return {item.strip() for item in source.split(",")} == target
-    return bool(source == target)
-
-
-def digest(value: object) -> bytes:
-    """Return the SHA-256 of a JSON value, regardless of the order of its keys."""
-    return hashlib.sha256(json_codec.canonical(value).encode(errors="surrogatepass")).digest()
-
-
-def select(data: Data | None, *names: str) -> dict[str, Any] | None:
-    """Return some fields of a response in a comparable form: lists are sets, times are parsed, and empty is None."""
-    if data is None:
-        return None
-    selected = {name: data.get(name) or None for name in names}
-    for name, value in selected.items():
-        if isinstance(value, list):
-            selected[name] = frozenset(value)
-        elif isinstance(value, str) and name.endswith("_time"):
-            selected[name] = None if value.startswith("0001-") else datetime.fromisoformat(value)
-    return selected

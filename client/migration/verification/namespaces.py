@@ -6,40 +6,59 @@ from functools import partial
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration import rules
-from holdfast.client.migration.verification.comparison import Comparison, select
+from holdfast.client.migration.verification.comparison import Comparison, align_common
 from holdfast.client.migration.verification.grants import compare_grants
-from holdfast.client.migration.verification.mounts import Collection, compare_collection, compare_mount
+from holdfast.client.migration.verification.mounts import compare_mount
+from holdfast.client.migration.verification.objects import Objects, compare_objects
+from holdfast.client.migration.verification.properties import select, select_all
 from holdfast.client.migration.verification.stores import Data, Store
+from holdfast.common.migration import kinds
+from holdfast.common.migration.kinds import ObjectKind
 from holdfast.proto.errors import PermissionDenied
 
 _BUILT_IN = ("sys/", "identity/", "cubbyhole/")
-_TOKEN = ("policies", "identity_policies", "entity_id", "num_uses", "orphan", "expire_time", "explicit_max_ttl")
 _ALIAS = ("id", "name", "mount_accessor", "metadata", "custom_metadata")
-_ENFORCEMENT = (
-    "mfa_method_ids",
-    "auth_method_accessors",
-    "auth_method_types",
-    "identity_group_ids",
-    "identity_entity_ids",
+_TOKEN_IF_SET = ("identity_policies", "entity_id", "expire_time", "bound_cidrs", "role", "meta")
+"""Not `period`: Vault omits it also if the token has it from a role."""
+_TOKEN_IGNORED = ("ttl", "issue_time", "last_renewal", "last_renewal_time")
+"""These follow from the clock and the expiration."""
+_IDENTITY_IGNORED = (
+    "last_update_time",
+    "modify_index",
+    "namespace_id",
+    "direct_group_ids",
+    "inherited_group_ids",
+    "parent_group_ids",
 )
+"""Bookkeeping, and second views of the memberships."""
+_MOUNT_IGNORED = (
+    "config",
+    "running_plugin_version",
+    "running_sha256",
+    "plugin_version",
+    "deprecation_status",
+    "user_lockout_config",
+    "delegated_auth_accessors",
+)
+"""Nested settings, the state of a running plugin, and a setting that Vault stores but does not return."""
 
 _SYSTEM_TTL_S_MAX = 87600 * 3600
 """The highest TTL that a node's configuration accepts."""
 
 LOCKED = "cannot be compared while it is locked"
-QUOTAS = Collection("quota", "sys/quotas/rate-limit/")
-PASSWORD_POLICIES = Collection("password policy", "sys/policies/password/", ("policy",), records="sys/password_policy/")
 
-_COLLECTIONS = (
-    PASSWORD_POLICIES,
-    Collection("MFA enforcement", "identity/mfa/login-enforcement/", _ENFORCEMENT),
-    Collection("OIDC key", "identity/oidc/key/"),
+CLUSTER_KINDS = (
+    kinds.QUOTAS,
+    ObjectKind("sys/quotas/config", "quota configuration"),
+    ObjectKind("sys/config/cors", "CORS configuration"),
 )
+NAMESPACE_KINDS = (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, *kinds.OIDC)
 
 
 def compare_all(comparison: Comparison, own_accessor: str) -> None:
     """Compare all namespaces of two stores. own_accessor: that of the cluster's token, which Vault need not have."""
-    compare_collection(comparison, "quota", "", QUOTAS)
+    for kind in CLUSTER_KINDS:
+        compare_objects(comparison, Objects(kind, ""))
     _compare_audit_devices(comparison)
     _compare_system_ttls(comparison)
     _compare_namespace(comparison, "", own_accessor)
@@ -81,12 +100,12 @@ def _compare_system_ttls(comparison: Comparison) -> None:
 def _compare_namespace(comparison: Comparison, namespace: str, own_accessor: str) -> None:
     policies = comparison.walk_both("policy", f"{namespace}sys/policies/acl/")
     comparison.compare("policy", namespace, policies, partial(describe_policy, namespace))
-    for collection in _COLLECTIONS:
-        compare_collection(comparison, collection.noun, namespace, collection)
+    for object_kind in NAMESPACE_KINDS:
+        compare_objects(comparison, Objects(object_kind, namespace))
     merged_into: dict[str, str] = {}
     for kind, describe in (("entity", partial(describe_entity, merged_into)), ("group", describe_group)):
         path = f"{namespace}identity/{kind}/id/"
-        comparison.compare(kind, path, comparison.walk_both(kind, path), partial(describe, path))
+        comparison.compare(kind, path, comparison.walk_both(kind, path), partial(describe, path), align=align_common)
     _compare_tokens(comparison, namespace, own_accessor, merged_into)
     _compare_mounts(comparison, namespace)
     children = {store: list_namespaces(store, namespace) for store in (comparison.source, comparison.target)}
@@ -116,7 +135,7 @@ def _compare_mounts(comparison: Comparison, namespace: str) -> None:
     def describe(store: Store, path: str) -> Data | None:
         return describe_mount((source if store is comparison.source else target).get(path))
 
-    comparison.compare("mount", namespace, sorted({*source, *target}), describe)
+    comparison.compare("mount", namespace, sorted({*source, *target}), describe, align=align_common)
     for path in sorted(source.keys() & target.keys()):
         compare_mount(comparison, namespace, path, target[path])
 
@@ -125,9 +144,21 @@ def describe_mount(entry: Data | None) -> Data | None:
     """Return the compared properties of an entry of `read_mounts`."""
     if not entry:
         return None
-    properties = select({**entry, **entry["config"]}, "accessor", "default_lease_ttl", "max_lease_ttl") or {}
     type_ = (entry.get("type_alias") or entry["type"]).removeprefix("ns_")
-    return {**properties, "type": type_, "seal_wrap": bool(entry.get("seal_wrap"))}
+    fields = {**rules.TUNING, **entry, **entry["config"], "type": type_}
+    if type_ == "token":  # the import notes that its other settings do not apply
+        return select(fields, "accessor", "type", *rules.TTLS)
+    if type_ in rules.WITH_LOCKOUT:
+        lockout = fields.get("user_lockout_config") or {}
+        for name, default in {**rules.DEFAULT_LOCKOUT, "lockout_disable": False}.items():
+            fields[f"user_{name}"] = lockout.get(f"user_{name}") or default
+    options = dict(entry.get("options") or {})
+    if options.pop("version", None) == "2" and rules.mount_type(entry) == "kv":  # no other version has an effect
+        options["version"] = "2"
+    fields["listing_visibility"] = fields["listing_visibility"] or "hidden"
+    return select_all(
+        fields | {"options": options}, ignored=_MOUNT_IGNORED, optional=("seal_wrap", "external_entropy_access")
+    )
 
 
 def read_mounts(store: Store, namespace: str) -> dict[str, Data]:
@@ -150,7 +181,7 @@ def describe_entity(merged_into: dict[str, str], path: str, store: Store, entity
     merged_into: receives this entity's ID for each entity that was merged into it.
     """
     entity = store.read(path + entity_id)
-    properties = select(entity, "name", "disabled", "policies", "metadata", "group_ids", "merged_entity_ids")
+    properties = select_all(entity, ignored=_IDENTITY_IGNORED, optional=["merged_entity_ids"])
     if entity is None or properties is None:
         return None
     merged_into.update(dict.fromkeys(properties["merged_entity_ids"] or (), entity_id))
@@ -160,7 +191,7 @@ def describe_entity(merged_into: dict[str, str], path: str, store: Store, entity
 def describe_group(path: str, store: Store, group_id: str) -> Data | None:
     """Return a group's policies, members and alias."""
     group = store.read(path + group_id)
-    properties = select(group, "name", "type", "policies", "metadata", "member_entity_ids", "member_group_ids")
+    properties = select_all(group, ignored=_IDENTITY_IGNORED)
     if group is None or properties is None:
         return None
     return {**properties, "alias": select(group.get("alias") or None, "id", "name", "mount_accessor")}
@@ -172,7 +203,8 @@ def _compare_tokens(comparison: Comparison, namespace: str, own_accessor: str, m
     samples: dict[object, str] = {}
 
     def describe_token(store: Store, accessor: str) -> Data | None:
-        token = select(store.look_up(f"{namespace}auth/token/lookup-accessor", accessor=accessor), *_TOKEN)
+        data = store.look_up(f"{namespace}auth/token/lookup-accessor", accessor=accessor)
+        token = select_all(data, ignored=_TOKEN_IGNORED, optional=_TOKEN_IF_SET)
         if token is None or (token["num_uses"] or 0) < 0:  # Vault marks a token that it is revoking in this way
             return None
         token["entity_id"] = merged_into.get(token["entity_id"], token["entity_id"])
@@ -185,5 +217,5 @@ def _compare_tokens(comparison: Comparison, namespace: str, own_accessor: str, m
     listed = comparison.walk_both("token", f"{namespace}auth/token/accessors/")
     is_own_imported = comparison.source.look_up("auth/token/lookup-accessor", accessor=own_accessor) is not None
     accessors = (accessor for accessor in listed if accessor != own_accessor or is_own_imported)
-    comparison.compare("token", namespace, accessors, describe_token)
+    comparison.compare("token", namespace, accessors, describe_token, align=align_common)
     compare_grants(comparison, namespace, {accessor: in_vault[accessor] for accessor in samples.values()})

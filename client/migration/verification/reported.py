@@ -16,11 +16,24 @@ _CHANGED = {
     "disabled entity": ("entity", {"disabled", "aliases"}),
     "entity policy": ("entity", {"policies"}),
     "group policy": ("group", {"policies"}),
-    "kv configuration": ("kv configuration", {"max_versions", "cas_required"}),
+    "kv configuration": ("kv configuration", {"max_versions", "cas_required", "delete_version_after"}),
     "policy": ("policy", {"policy"}),
 }
 """The findings about objects that are imported in a changed form: the object's noun, and the changed properties."""
 
+_SUBSTITUTED = {
+    "database connection": {"connection_details"},
+    "pki issuer": {"usage"},
+}
+"""The properties that the import changes in an object that it reports, and imports nevertheless."""
+
+_ALWAYS_PRESENT = ("configuration", "OIDC issuer", "OIDC key", "OIDC provider")
+"""The kinds for which the cluster can have a default object in place of one that was not imported."""
+
+_UNNAMED = {"CORS configuration": "sys/config/cors", "quota configuration": "sys/quotas/config"}
+"""The paths of the objects whose findings have no name."""
+
+_ROOT_ROTATION = {"rotation_period", "rotation_schedule", "rotation_window"}
 _ANY_VERSION = "version"
 
 
@@ -40,6 +53,8 @@ class ReportedObjects:
             self._mounts.add(name)
         elif kind == "kv secret" and name.endswith("/*"):
             self._mounts.add(name.removesuffix("*"))
+        elif kind in _UNNAMED:
+            self._missing.add((_noun(kind), name + _UNNAMED[kind]))
         elif kind in _CHANGED:
             noun, properties = _CHANGED[kind]
             self._changed[noun, name] |= properties
@@ -56,6 +71,15 @@ class ReportedObjects:
         if any((noun, name) in self._missing for noun in nouns for name in names):
             return True
         return kind != "mount" and any(name.startswith(mount) for mount in self._mounts for name in names)
+
+    def explains_substitute(self, kind: str, names: Collection[str], properties: Iterable[str]) -> bool:
+        """Return whether the import reported an object, and these properties are those of what took its place."""
+        remaining = set(properties)
+        if self.explains_absence("root rotation schedule", names):
+            remaining -= _ROOT_ROTATION
+        if self.explains_absence(kind, names):
+            remaining -= remaining if kind.endswith(_ALWAYS_PRESENT) else _SUBSTITUTED.get(kind, set())
+        return not remaining
 
     def explains_change(self, kind: str, name: str, properties: Iterable[str]) -> bool:
         """Return whether the import reported that it changed all these properties of an object."""

@@ -11,7 +11,7 @@ import hashlib
 import hmac
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -22,7 +22,7 @@ from holdfast.client.migration.snapshot.fields import parse_time
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import Records, decompress, parse_json
-from holdfast.client.migration.verification.comparison import digest, select
+from holdfast.client.migration.verification.properties import digest, select
 from holdfast.client.migration.verification.stores import Data
 
 TOKENS, LEASES = "sys/token/id/", "sys/expire/id/"
@@ -34,21 +34,6 @@ def read_objects(records: Records, prefix: str) -> Iterator[tuple[str, Data]]:
     for name in records.names(prefix):
         with suppress(*DECODING_ERRORS):
             yield name, dict(records.json(prefix + name))
-
-
-def select_settings(stored: Data, names: Iterable[str]) -> Data:
-    """Return the named settings of a role or key that its record has in their current form, as a read returns them."""
-    nested = {name: value for inner in stored.values() if isinstance(inner, dict) for name, value in inner.items()}
-    values = {name.lower(): value for name, value in {**nested, **stored}.items()}
-    settings: dict[str, Any] = {}
-    for name in names:
-        value = values.get(f"{name}_duration") or values.get(f"{name}_list") or values.get(name)
-        if name.endswith(("ttl", "period")):
-            value = math.ceil(value / _NANOSECONDS) if isinstance(value, int) else None
-        if (value or value is False) and name != "type":  # the type of a transit key is stored as a number
-            with suppress(*DECODING_ERRORS):
-                settings.update(select({name: value}, name) or {})
-    return settings
 
 
 # --- KV

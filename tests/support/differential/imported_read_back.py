@@ -45,7 +45,7 @@ _ASSIGNED = re.compile(
 def compare_imported(
     servers: Servers, files: Sequence[str], *, draw: random.Random | None, roll_back: bool = False
 ) -> None:
-    """Fail unless each object reads the same after the import.
+    """Fail unless each object reads the same after the import, and the verification agrees.
 
     draw: chooses the parameters; None for all of them. roll_back: then also compare after a rollback.
     """
@@ -62,7 +62,8 @@ def compare_imported(
                 subjects.update(writer.write(cases, path, own, name, schema))
         snapshot = vault.save_snapshot(vault.directory / "vault.snap")
         running = stack.enter_context(running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)))
-        ended = Holdfast(running).run("migrate vault-snapshot", str(snapshot), stdin="\n".join(vault.keys[1:]))
+        holdfast = Holdfast(running, VAULT_ADDR=vault.url, VAULT_TOKEN=vault.token)
+        ended = holdfast.run("migrate vault-snapshot -verify", str(snapshot), stdin="\n".join(vault.keys[1:]))
         cluster = stack.enter_context(contextlib.closing(Api.of_cluster(running)))
         assert subjects
         problems = [
@@ -70,7 +71,7 @@ def compare_imported(
             for path, subject in subjects.items()
             if (found := compare_object(vault, cluster, path))
         ]
-        if problems:
+        if problems or "No differences were found" not in ended.out:
             pytest.fail("\n".join([*problems, ended.out, ended.err]), pytrace=False)
         if roll_back:
             Holdfast(running)("migrate deactivate -yes")

@@ -177,7 +177,7 @@ def assert_verify_finds_later_changes(
         ("secret", "differs in version 1"),
         ("entity", "differs in disabled"),
         ("group", "differs in policies"),
-        ("transit key", "differs in latest_version"),
+        ("transit key", "differs in keys, latest_version"),
         ("kv configuration", "differs in cas_required"),
         ("database role", "differs in max_ttl"),
         ("secret ID", "only in Vault"),

@@ -24,10 +24,11 @@ from support.running import Running, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.cli.migrate.snapshot_output import as_json
+from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.migration.snapshot import importer
 from holdfast.client.migration.snapshot.seals import ShamirSeal
 from holdfast.client.migration.snapshot.unseal_keys import parse_keys
-from holdfast.client.migration.verification.checks import verify_snapshot
+from holdfast.client.migration.verification.checks import verify_live, verify_snapshot
 from holdfast.client.migration.verification.comparison import Result
 
 pytestmark = pytest.mark.slow
@@ -69,6 +70,7 @@ class Imported:
     interrupted_status: int
     verification: Result
     """The comparison with the snapshot, before any test has changed the cluster."""
+    live_verification: Result
 
     def findings(self, prefix: str = "") -> list[dict[str, str]]:
         """Return the findings about objects whose names begin with `prefix`."""
@@ -84,7 +86,10 @@ def vault() -> Iterator[RaftVault]:
 @pytest.fixture(scope="module")
 def imported(request: pytest.FixtureRequest, vault: RaftVault) -> Iterator[Imported]:
     selected = {item.cls.__module__ for item in request.session.items if getattr(item, "cls", None)}
-    if f"{_PACKAGE}.damaged_records" in selected:  # it uses the records of all areas
+    if selected & {
+        f"{_PACKAGE}.damaged_records",
+        f"{_PACKAGE}.altered_parameters",
+    }:  # they use the records of all areas
         selected = {area.__name__ for area in AREAS}
     with contextlib.ExitStack() as stack:
         held = {area.__name__: area.fill(vault, stack) for area in AREAS if area.__name__ in selected}
@@ -110,9 +115,13 @@ def imported(request: pytest.FixtureRequest, vault: RaftVault) -> Iterator[Impor
             snapshot.open("rb") as file,
             importer.open_snapshot(file, lambda _: seal) as barrier,
             running.client() as client,
+            JsonApi(vault.url, {"X-Vault-Token": vault.token}) as source,
         ):
             verification = verify_snapshot(barrier, client)
-        yield Imported(running, holdfast, snapshot, held, ended.code, ended.json, interrupted, status, verification)
+            live = verify_live(client, source)
+        yield Imported(
+            running, holdfast, snapshot, held, ended.code, ended.json, interrupted, status, verification, live
+        )
 
 
 @pytest.fixture(scope="module")

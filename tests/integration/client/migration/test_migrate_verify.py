@@ -49,6 +49,8 @@ def fill(vault: RaftVault) -> dict[str, Any]:
     vault.write("sys/mounts/transit", type="transit")
     vault.write("sys/auth/userpass", type="userpass")
     vault.write("sys/auth/approle", type="approle")
+    vault.write("sys/auth/kubernetes", type="kubernetes")
+    vault.write("auth/kubernetes/role/web", bound_service_account_names="web", bound_service_account_namespaces="shop")
     for name in NAMES:
         vault.write(f"v1/{name}", value=name)
         for number in range(2):
@@ -147,6 +149,18 @@ def test_missing_altered_and_extra_objects_are_reported(migration: Migration) ->
         )
     }
     assert migration.verify() - before == expected
+
+
+def test_widened_bindings_and_changed_tuning_are_reported(migration: Migration) -> None:
+    before = migration.verify()
+    migration.cluster.write("auth/kubernetes/role/web", bound_service_account_names="*")
+    migration.cluster.write("transit/config/keys", disable_upsert=True)
+    migration.cluster.write("sys/auth/userpass/tune", user_lockout_config={"lockout_threshold": 50})
+    assert migration.verify() - before == {
+        ("kubernetes role", "auth/kubernetes/role/web", "differs in bound_service_account_names"),
+        ("transit configuration", "transit/config/keys", "differs in disable_upsert"),
+        ("mount", "auth/userpass/", "differs in user_lockout_threshold"),
+    }
 
 
 def test_vault_writes_after_snapshot_are_reported(migration: Migration) -> None:
