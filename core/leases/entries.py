@@ -96,7 +96,10 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     def longest_s(self, now: datetime) -> int:
         """Return the maximum remaining lifetime in seconds."""
-        return max(0, int(self.max_ttl_s - (now - self.issued).total_seconds()))
+        remaining_s = self.max_ttl_s - (now - self.issued).total_seconds()
+        if self.token_expires_at is not None:
+            remaining_s = min(remaining_s, (self.token_expires_at - now).total_seconds())
+        return max(0, int(remaining_s))
 
     def __repr__(self) -> str:
         return f"<LeaseEntry {self.state}>"

@@ -74,6 +74,8 @@ async def register(
     # A batch token expires at its own expiry time, or with its parent token if it has one.
     token = admitted.token.hash or ("" if holder.orphan else holder.parent)
     own_end, own_mount = (None, "") if admitted.token.hash else (holder.expires, holder.mount)
+    if own_end is not None:  # no renewal extends such a token, so the response must not promise more
+        ttl_s = max(1, min(ttl_s, round((own_end - ctx.now).total_seconds())))
     expires_at = own_end
     if token:
         valid_token = await load_valid_token(txn.view(tokens), token, ctx.now, ctx.auth_mounts)

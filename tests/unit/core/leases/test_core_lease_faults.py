@@ -80,6 +80,15 @@ async def test_leases_are_revoked_with_auth_method_removed_by_another_leader(tok
     assert await live_credentials(rig) == set()
 
 
+async def test_lease_duration_is_limited_by_its_batch_token() -> None:
+    rig = await lease_node()
+    token = await logged_in(rig, "batch")
+    rig.jobs.advance(3580)
+    issued = await issue_lease(rig, token)
+    renewed = await rig.respond("update", "sys/leases/renew", {"lease_id": issued.lease_id, "increment": 60})
+    assert 0 < renewed.lease_duration_s <= issued.lease_duration_s <= 20
+
+
 async def test_irrevocable_lease_does_not_block_auth_method_removal() -> None:
     rig = await lease_node()
     await issue_lease(rig, await logged_in(rig, "batch"))
