@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate random-migrations simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -133,6 +133,10 @@ simulate-races: dev ## run SEEDS=1000 simulations in which a write commits betwe
 simulate-credentials: SEEDS = 200
 simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rotations against real PostgreSQL, Valkey and LDAP servers
 	@$(SIMULATE_REPLICATION) --scenario credentials $(SEEDS)
+
+random-migrations: SEEDS = 20
+random-migrations: dev ## rehearse, cut over and roll back SEEDS=20 random installations of real Vault (SEEDS=17:17 repeats seed 17)
+	@HOLDFAST_MIGRATION_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m exhaustive tests/integration/client/migration/test_random_installations.py
 
 races: dev ## send racing requests to three nodes with workers for RACE_S=600 seconds
 	@HOLDFAST_RACE_S=$(RACE_S) $(PYTEST) -s -m slow tests/integration/server/test_racing_requests.py

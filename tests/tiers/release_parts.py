@@ -33,6 +33,7 @@ PARTS = {
     "simulate-mistakes": "make simulate-mistakes",
     "simulate-races": "make simulate-races",
     "simulate-credentials": "make simulate-credentials",
+    "random-migrations": "make random-migrations",
     "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",

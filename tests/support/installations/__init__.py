@@ -1,0 +1,1 @@
+"""Seeded, random installations of a real Vault, with applications whose traffic can be repeated."""
