@@ -90,7 +90,7 @@ class Application:
     @property
     def status(self) -> Status:
         """The weakest status of its requests. One with a difference does not count as executed."""
-        if not self.requests or self.count(Status.NOT_COVERED):
+        if self.count(Status.NOT_COVERED) or not (self.count(Status.EXECUTED) or self.count(Status.AUTHORIZED)):
             return Status.NOT_COVERED
         return Status.AUTHORIZED if self.count(Status.AUTHORIZED) or self.count(Status.DIFFERENT) else Status.EXECUTED
 

@@ -142,7 +142,7 @@ def test_each_application_has_the_status_of_its_weakest_request(rehearsal: Simpl
     expected = {
         "token-web": "executed",
         "token-writer": "authorized",
-        "tokens with the policies default, web": "authorized",
+        "tokens with the policies default, web": "not_covered",
         "token-batch": "not_covered",
         "auth/approle/role/app": "not_covered",
     }
