@@ -50,6 +50,7 @@ from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.binary.host import PluginHost
+from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import LimitState
@@ -830,7 +831,8 @@ class Node:
             raise NotLeader("plug-ins run only on the leader: retry the request")
         if self._replication.in_drill():
             raise rejected_in_drill("runs no binary plug-ins")
-        state.check_activated()
+        if current_permit() is None:
+            state.check_activated()
         if self._replication.state_tracker.closed:
             raise Unavailable("this cluster is a DR secondary, and runs no plug-ins: use the primary")
         self._replication.fence.check_writes()

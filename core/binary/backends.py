@@ -33,6 +33,7 @@ from holdfast.core.mounts.table import (
 from holdfast.core.plugin import records
 from holdfast.core.plugin.binary.connection import Connection
 from holdfast.core.plugin.binary.host import PluginHost
+from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.binary.rpc import RpcError
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown, Overloaded, Unavailable
@@ -195,7 +196,9 @@ class Backends:
             del self._running[uuid]
 
     async def _set_up(self, location: Location, connection: Connection) -> Backend:
-        await check_activated(self.transaction())
+        only_revokes = current_permit() is not None
+        if not only_revokes:
+            await check_activated(self.transaction())
         owner = self.runtime.random_bytes(16)
         storage = PluginStorage(self.consensus, self.barrier, location.prefix, owner, lambda: connection.closed)
         system = SystemView(
@@ -211,13 +214,15 @@ class Backends:
         backend = Backend(connection, storage, location, system.is_secondary)
         try:
             await storage.claim()
-            await _initialize(backend, await connection.serve(Callbacks(storage, system, self.runtime.on_fatal).serve))
+            await _configure(backend, await connection.serve(Callbacks(storage, system, self.runtime.on_fatal).serve))
+            if not only_revokes:  # a plugin starts its own rotations when it is initialized
+                await _initialize(backend)
         except OutcomeUnknown:
             raise Unavailable("the mount's plugin did not start: check the node's log") from None
         return backend
 
 
-async def _initialize(backend: Backend, broker_id: int) -> None:
+async def _configure(backend: Backend, broker_id: int) -> None:
     location, nothing = backend.location, pb.BackendEmpty()
     mount, plugin = location.mount, location.plugin
     options = {**mount.options, "plugin_name": plugin.name, "plugin_type": mount.kind, "plugin_version": plugin.version}
@@ -230,7 +235,12 @@ async def _initialize(backend: Backend, broker_id: int) -> None:
     paths = (await backend.call("SpecialPaths", nothing, pb.BackendSpecialPaths)).paths
     backend.paths = SpecialPaths(root=tuple(paths.root), unauthenticated=tuple(paths.unauthenticated))
     backend.storage.local_prefixes = tuple(prefix.removesuffix("*") for prefix in paths.local_storage)
-    if (await backend.call("Initialize", nothing, pb.BackendInitialized)).HasField("error"):
+
+
+async def _initialize(backend: Backend) -> None:
+    location = backend.location
+    plugin = location.plugin
+    if (await backend.call("Initialize", pb.BackendEmpty(), pb.BackendInitialized)).HasField("error"):
         log.warning("plugin_initialization_failed", plugin=plugin.name)  # the mount must stay usable, to be repaired
     if location.scope is not None:
         prefix = json_codec.dumps({"requestResponsePrefix": plugin.name})

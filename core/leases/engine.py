@@ -15,6 +15,7 @@ from http import HTTPStatus
 import msgspec
 
 from holdfast.core.leases import expiration, importing, prefixes, revocation_jobs, store
+from holdfast.core.leases.after_rollback import AfterRollback
 from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_effects
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
@@ -122,7 +123,7 @@ class LeasesEngine:
 
     type = "leases"
     help = "Look up, renew and revoke the leases of dynamic secrets."
-    sole_routes = ("", "count", "lookup", "lookup/{prefix...}", "tidy")
+    sole_routes = ("", "after-rollback", "count", "lookup", "lookup/{prefix...}", "tidy")
 
     def __init__(
         self,
@@ -152,6 +153,7 @@ class LeasesEngine:
         )
         paths = (
             _path("import", {Operation.UPDATE: import_leases}),
+            AfterRollback(self._engines, self._check_side_effects).path(),
             _path("", {Operation.READ: OperationSpec(_list_all, "List the irrevocable leases.", _TYPE)}, sudo=True),
             _path("count", {Operation.READ: OperationSpec(_count, "Count leases by mount.", _TYPE)}),
             _path(

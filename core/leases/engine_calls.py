@@ -16,6 +16,7 @@ from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import NewLease, StorageView
+from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.context import Compute, inline
 from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import (
@@ -72,7 +73,7 @@ class LeaseHooks:
     async def check_allowed(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Raise an error if this cluster must not renew or revoke a lease now."""
         self._check_side_effects()
-        if not self.in_view(entry):
+        if not self.in_view(entry) and current_permit() is None:
             await check_activated(txn)
 
     def many(self, entry: LeaseEntry) -> bool:

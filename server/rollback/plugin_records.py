@@ -100,7 +100,7 @@ async def _read_back(area: Area, keys: Iterable[str]) -> None:
     names = {key.rpartition("/")[2] for key in keys}
     document = (await area.run.vault.send("GET", area.path, query={"help": 1})).get("openapi") or {}
     for route, operations in (document.get("paths") or {}).items():
-        match = re.fullmatch(r"/([^{}]+?)(/\{\w+\})?/?", route)
+        match = re.fullmatch(r"/([^{}]+?)(/?\{\w+\})?/?", route)
         if match is None or not {"get", "delete"} <= operations.keys():
             continue
         folder = match[1]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections import Counter
 from datetime import datetime
 from functools import partial
@@ -10,6 +9,7 @@ from functools import partial
 import msgspec
 
 from holdfast.core.leases import store as leases
+from holdfast.core.leases.after_rollback import name_credential
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders
 from holdfast.core.leases.revocation_jobs import Job
@@ -153,12 +153,15 @@ def _report_unknown(namespace: Area, lease_id: str, lease: LeaseEntry, *, is_man
     """Report a lease that Vault does not have. is_managed: Vault had it, and has revoked its credential."""
     if is_managed and not is_valid:
         return
-    username = json.loads(lease.private).get("username")
+    username = name_credential(lease)
     credential = f"the credential of {username}" if username else "the credential"
+    advice = f"`holdfast migrate revoke-leases` removes {credential}"
+    if namespace.was_imported(_LEASES + lease_id) or lease.issued < namespace.run.imported_at:
+        advice = f"remove {credential} yourself"
     if is_managed:
         reason = f"it or its token has expired in Vault, which revokes {credential}: its holder needs a new one"
     elif is_valid:
-        reason = f"Vault cannot renew or revoke it: remove {credential} yourself once its holder has a new one"
+        reason = f"Vault cannot renew or revoke it: {advice} once its holder has a new one"
     else:
-        reason = f"it has ended, but Holdfast had not revoked it yet: remove {credential} yourself"
+        reason = f"it has ended, but Holdfast had not revoked it yet: {advice}"
     namespace.add(Severity.NOT_CARRIED, "lease", lease_id, reason)

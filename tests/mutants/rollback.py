@@ -3,6 +3,8 @@
 from mutants.edit import Edit
 from mutants.mutant import Mutant
 
+_LEASES = "tests/unit/core/imports/test_leases_after_rollback.py"
+
 
 def _test(file: str, name: str) -> tuple[str, ...]:
     return (f"tests/integration/server/rollback/{file}.py::test_{name}",)
@@ -38,5 +40,87 @@ MUTANTS = (
         "credentials that were revoked before the import work again",
         Edit("server/rollback/target.py", "verify_target", "index and index < manifest.source_index", "False"),
         _test("test_rollback_late_writes", "an_older_data_directory_is_rejected"),
+    ),
+    Mutant(
+        "rollback_rewrites_untouched_policies",
+        "requests that Vault allowed before the cutover are denied",
+        Edit("server/rollback/policies.py", "_find_new_bypasses", "closed & new", "closed"),
+        _test("test_rollback_records", "only_new_policy_rules_gain_denials"),
+    ),
+    Mutant(
+        "rollback_writes_records_of_any_version",
+        "an untested Vault receives records that it may misread",
+        Edit(
+            "server/rollback/raw_storage.py",
+            "find_obstacle",
+            're.sub(r"\\.\\d+$", "", version) not in TESTED_VERSIONS',
+            "False",
+        ),
+        _test("test_rollback_records", "records_are_not_written_to_an_untested_version"),
+    ),
+    Mutant(
+        "rollback_writes_records_without_backup",
+        "a damaged record cannot be restored",
+        Edit("server/rollback/raw_storage.py", "RawStorage._change", "await run.backup.save()", "None"),
+        _test("test_rollback_records", "records_are_not_written_without_a_backup"),
+    ),
+    Mutant(
+        "rollback_accepts_truncated_backup",
+        "the backup cannot be restored",
+        Edit("server/rollback/backup.py", "_is_complete", "return False", "return True"),
+        _test("test_rollback_records", "records_are_not_written_without_a_backup"),
+    ),
+    Mutant(
+        "rollback_trusts_written_secret_ids",
+        "a secret ID logs in without its restrictions",
+        Edit("server/rollback/secret_ids.py", "_Records.verify", "self._area.run.report.dry_run", "True"),
+        _test("test_rollback_records", "secret_ids_log_in_within_their_restrictions"),
+    ),
+    Mutant(
+        "rollback_recreates_destroyed_secret_ids",
+        "a secret ID that Vault destroyed logs in again",
+        Edit("server/rollback/secret_ids.py", "carry_secret_ids", "accessor not in imported", "True"),
+        _test("test_rollback_records", "secret_ids_log_in_within_their_restrictions"),
+    ),
+    Mutant(
+        "rollback_ignores_withdrawn_signing_keys",
+        "verifiers accept tokens of a withdrawn key",
+        Edit("server/rollback/signing_keys.py", "compare_key_sets", "sorted(published.keys() & withdrawn)", "[]"),
+        _test("test_rollback_records", "a_published_withdrawn_key_leaves_the_rollback_incomplete"),
+    ),
+    Mutant(
+        "rollback_overwrites_plugin_records_unasked",
+        "what the plugin wrote in Vault is lost",
+        Edit(
+            "server/rollback/plugin_records.py",
+            "PluginRecords._carry_record",
+            "not self._is_imported(key, theirs)",
+            "False",
+        ),
+        _test("test_rollback_records", "plugin_records_are_copied_back_and_conflicts_need_acceptance"),
+    ),
+    Mutant(
+        "rollback_ignores_ocsp_responses",
+        "Vault vouches for a revoked certificate",
+        Edit("server/rollback/ocsp_responses.py", "compare_ocsp", "status is _GOOD", "False"),
+        _test("test_rollback_crls", "rollback_completes_only_when_the_crls_list_all_revocations"),
+    ),
+    Mutant(
+        "rollback_cleanup_revokes_imported_leases",
+        "a credential that Vault manages again is removed",
+        Edit("core/leases/after_rollback.py", "_select_issued", "entry.issued >= finished", "True"),
+        (f"{_LEASES}::test_imported_leases_are_not_revoked",),
+    ),
+    Mutant(
+        "rollback_cleanup_trusts_vaults_clock",
+        "an imported lease with a late issue time is revoked",
+        Edit("core/leases/after_rollback.py", "_select_issued", "not is_imported(entry)", "True"),
+        (f"{_LEASES}::test_imported_leases_are_not_revoked",),
+    ),
+    Mutant(
+        "rollback_cleanup_needs_no_deactivation",
+        "a cluster that was never deactivated uses the exception",
+        Edit("core/leases/after_rollback.py", "_check_request", "not (await import_state(tree)).deactivated", "False"),
+        (f"{_LEASES}::test_revocation_needs_a_root_token_and_a_deactivated_cluster",),
     ),
 )

@@ -102,6 +102,7 @@ migration:
   preflight: integration/client/migration/test_migrate_preflight.py::test_each_node_reaches_each_system
   cutover: integration/client/migration/test_cutover.py
   rollback: integration/server/rollback/test_rollback_round_trip.py
+  rollback of machine credentials and leases: integration/server/rollback/test_rollback_records.py
   Vault's configuration files: integration/server/test_vault_config_startup.py
 clients:
   CLI: integration/client/cli/test_cli_commands.py

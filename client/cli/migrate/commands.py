@@ -15,6 +15,7 @@ from holdfast.client.cli.migrate.cutover import activate, verify
 from holdfast.client.cli.migrate.preflight import preflight
 from holdfast.client.cli.migrate.rehearse import rehearse
 from holdfast.client.cli.migrate.replay import replay
+from holdfast.client.cli.migrate.revoke_leases import revoke_leases
 from holdfast.client.cli.migrate.rollback import deactivate, rollback
 from holdfast.client.cli.migrate.snapshot import vault_snapshot
 
@@ -53,6 +54,7 @@ migrate.add_command(verify)
 migrate.add_command(replay)
 migrate.add_command(activate)
 migrate.add_command(deactivate)
+migrate.add_command(revoke_leases)
 migrate.add_command(rollback)
 
 

@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 _MOUNT = re.compile(r"(.*?)sys/import/mount/(mounts|auth)/(.+)")
 _NAMESPACE = "sys/import/namespace/"
 _POLICY = "sys/import/policy"
-_NOT_READ = ("bindpass", "connection_url", "password", "role_id", "secret_key")
 _KV_SETTINGS = ("cas_required", "custom_metadata", "delete_version_after", "max_versions")
 _NOT_COMPARED = re.compile(r"(^|/)sys/(?!policies/password/|quotas/rate-limit/)|/import/(acme-|(key|wrapping-key)$)")
 _ENFORCEMENT_FIELDS = {
@@ -139,7 +138,8 @@ def _read_back(client: Client, path: str, step: Step, **not_read: object) -> str
         data = client.logical.read(path).data
     except (FailedPrecondition, InvalidArgument, NotFound, Unimplemented):
         return ""
-    return field_digests({**{name: step.data.get(name) for name in _NOT_READ}, **not_read, **data}) if data else ""
+    sent = {name: value for name, value in step.data.items() if isinstance(value, str)}  # a read omits credentials
+    return field_digests({**sent, **not_read, **data}) if data else ""
 
 
 def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, str]]:

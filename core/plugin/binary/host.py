@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import contextvars
 import math
 import time
 import weakref
@@ -16,6 +15,7 @@ import structlog
 from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.binary.catalog import Entry
 from holdfast.core.plugin.binary.connection import Connection
+from holdfast.core.plugin.binary.permit import Permit, context_with, current_permit
 from holdfast.core.plugin.binary.process import NO_DIRECTORY, Executable, Settings
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Overloaded, Unavailable
@@ -43,8 +43,10 @@ class _Slot:
     plugin: tuple[str, str, str]
     """The kind, the name and the requested version."""
     generation: tuple[Hashable, ...]
-    """The leader's term and the reload IDs. A slot is replaced when they change."""
+    """The leader's term with the permit, and the reload IDs. A slot is replaced when they change."""
     used_at: float
+    permit: Permit | None = field(default_factory=current_permit)
+    """The permit under which it runs in a deactivated cluster."""
     connection: Connection | None = None
     ready: asyncio.Future[Any] | None = None
     """The result of `setup`; None while no process is starting or running."""
@@ -140,7 +142,7 @@ class PluginHost:
         idle_since = time.monotonic() - IDLE_S
         for (mount_uuid, key), slot in list(self._slots.items()):
             try:
-                current = self._generation(mount_uuid, slot.plugin)
+                current = context_with(slot.permit).run(self._generation, mount_uuid, slot.plugin)
                 is_stale = slot.used_at < idle_since or (slot.generation != current and not slot.is_draining(current))
             except HoldfastError:
                 is_stale = True
@@ -162,7 +164,7 @@ class PluginHost:
     def _generation(self, mount_uuid: str, plugin: tuple[str, str, str]) -> tuple[Hashable, ...]:
         if self._is_stopped:
             raise Unavailable("this node is stopping: retry the request")
-        term = self._check()
+        term = self._check(), current_permit()
         records = (decoded(catalog.Reloads, self._read(path)) or catalog.Reloads() for path in catalog.RELOAD_PATHS)
         return term, *((record.ids.get(mount_uuid), record.ids.get(f"{plugin[0]}/{plugin[1]}")) for record in records)
 
@@ -192,7 +194,7 @@ class PluginHost:
         slot.ended = asyncio.Event()
         # The process outlives the request that starts it, so it must not inherit that request's context.
         running = self._run(connection, setup, ready, slot.ended, on_failure)
-        task = asyncio.create_task(running, name="plugin", context=contextvars.Context())
+        task = asyncio.create_task(running, name="plugin", context=context_with(slot.permit))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
         return ready

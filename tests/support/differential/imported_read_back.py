@@ -79,7 +79,7 @@ def compare_imported(
 
 
 def _compare_rolled_back(vault: RaftVault, saved: SavedCluster, subjects: dict[str, str]) -> None:
-    """A new Vault must read like the original, and a rollback to the original must change none of its reads."""
+    """A new Vault must read like the original, and a rollback to the original must write nothing."""
     paths = [path for path in subjects if not path.startswith(_NOT_ROLLED_BACK) and vault.request("GET", path).ok]
     expected, problems = {path: _read(vault, path) for path in paths}, list[object]()
     with raft_vault() as empty:
@@ -89,7 +89,8 @@ def _compare_rolled_back(vault: RaftVault, saved: SavedCluster, subjects: dict[s
             ]
             report = saved.run(target, is_empty=target is empty)
             problems += [f"{name}: {item}" for item in report.findings if item.severity not in ("note", "not_carried")]
-            problems += [f"{name}: {item}" for item in report.changes if item.action == "delete"]
+            problems += [f"{name}: {item}" for item in report.changes if item.action == "delete" or target is vault]
+            problems += [f"{name}: {report.writes} writes"] if target is vault and report.writes else []
             for path in paths:
                 read = _read(target, path)
                 if found := [key for key, value in expected[path].items() if not is_same(value, read.get(key))]:

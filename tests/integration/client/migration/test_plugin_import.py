@@ -195,3 +195,21 @@ def test_rollback_copies_back_connections_and_plugin_records(source, tmp_path):
     assert vault.read("db/config/c")["connection_details"]["api_token"] == "new"
     assert database.users["keyed"]["public_key"] == key
     use_everything(vault, source, 1)
+
+
+@pytest.mark.exhaustive
+def test_revoke_leases_at_a_follower_removes_only_new_database_users(source):
+    database = source.database
+    imported = set(database.dynamic_users)
+    with running_cluster(3, source.settings) as running, follower(running, running.token) as api:
+        holdfast = Holdfast(running)
+        holdfast("migrate vault-snapshot", source.save(), stdin=source.keys)
+        holdfast("migrate activate -yes")
+        first, second, failing = (api.call("GET", f"{mount}/creds/r") for mount in ("db", "db", "s"))
+        api.write("s/data/fail-revoke", a="b")
+        holdfast("migrate deactivate -yes")
+        api.write("sys/leases/after-rollback", lease_ids=[first["lease_id"]])
+        assert second["data"]["username"] in holdfast("migrate revoke-leases -dry-run")
+        result = holdfast.json("migrate revoke-leases -yes", code=2)
+        assert (result["revoked"], result["remaining"]) == ([second["lease_id"]], [failing["lease_id"]])
+        assert set(database.dynamic_users) == imported

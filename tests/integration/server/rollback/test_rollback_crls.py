@@ -11,6 +11,7 @@ from support.running import running_cluster
 from support.vault_server import vault_command
 from support.vault_snapshots import Api, raft_vault
 
+from holdfast.server.rollback import pki, runner
 from holdfast.server.rollback.vault import Vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
@@ -71,9 +72,13 @@ def test_rollback_completes_only_when_the_crls_list_all_revocations(tmp_path: Pa
         vault.start(vault_command())
         saved.run(vault, dry_run=True)
         assert listed(vault, "auto", "first") == set(), "a preview rebuilds nothing"
+        with mock.patch.object(pki, "_revoke_certificates"), mock.patch.object(runner, "publish_revocations"):
+            unrevoked = saved.run(vault).unaccepted
+        assert unrevoked == [f"OCSP-responder:{mount}/ocsp" for mount in sorted([*CRL_SETTINGS, "new"])]
         with mock.patch.object(Vault, "read", read_without_rebuilding):
             report = saved.run(vault)
         assert report.is_incomplete
+        assert not [item for item in report.findings if item.kind == "OCSP responder"]
         assert report.unaccepted == [f"incomplete-CRL:auto/issuer/{vault.list('auto/issuers')[0]}/crl"]
 
         assert not saved.run(vault).is_incomplete  # this pass has nothing left to revoke

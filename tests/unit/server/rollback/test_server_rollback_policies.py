@@ -85,3 +85,9 @@ def test_rule_comparisons_grow_linearly() -> None:
         closed, _ = find_bypasses(rules, everyone, PatternIndex([("transit/hmac/+", route)]))
     assert closed == {f"transit/hmac/{number}/+" for number in range(count)}
     assert compare.call_count <= 4 * count
+
+
+def test_a_rewritten_policy_keeps_the_capabilities_that_only_the_target_has() -> None:
+    rules = read('path "kv/*" { capabilities = ["list", "scan"] }\npath "lab/*" { capabilities = ["scan"] }')
+    kept, denied = read(render(restrict(rules, index("lab/*"))))
+    assert (kept.ignored, denied.ignored, denied.capabilities) == ({"scan"}, set(), {Capability.DENY})
