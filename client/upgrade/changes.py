@@ -34,6 +34,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("default TTL", checks.default_ttls, "Credentials without a TTL last 768h: set default_lease_ttl."),
         Change("imports from OpenBao", "the source of the import"),
         Change("YAML data files", _CLIENTS),
+        Change("migrate rollback", _CLIENTS),
         Change("idle connections", _CLIENTS),
         Change("database connections", checks.shared_connections, "max_open_connections now applies to each mount."),
         Change("promote", checks.fencing, "If fencing takes over 25 s, the API returns 503 unless async=true is sent."),

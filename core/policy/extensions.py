@@ -129,6 +129,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("inconsistencies", unmatched=_NEW_FEATURE),
         Extension("internal/help", unmatched=_STATELESS),
         Extension("internal/stored-name", unmatched=_DELEGATES),
+        Extension("leases/after-rollback", unmatched="it needs a root token"),
         Extension("join", _MEMBERSHIP),
         Extension("join-node", _MEMBERSHIP),
         Extension("join-token", _MEMBERSHIP),

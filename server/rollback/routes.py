@@ -60,6 +60,8 @@ async def list_alternatives(namespace: Area) -> PatternIndex[Alternative]:
     snapshot, found = namespace.run.snapshot, list[tuple[str, RouteEffect, bool]]()
     mounts = (await snapshot.mounts(namespace.scope)).mounts
     for path, specs in (await snapshot.paths(namespace.scope)).items():
+        if path in mounts and mounts[path].type == "kv":
+            continue  # Vault has none of the alternative routes that KV declares
         links = (link for spec in specs for operation in spec.operations.values() for link in operation.effects)
         found += [(path, link, path not in mounts) for link in links]
     versioned = {path: _TRAILING_SLASH for path, mount in mounts.items() if is_versioned(mount)}

@@ -9,7 +9,7 @@ from functools import partial
 
 from holdfast.core.imports.state import import_state
 from holdfast.core.mounts.table import Kind
-from holdfast.core.vault_mode.state import is_vault_mode
+from holdfast.core.vault_mode.state import read_setting
 from holdfast.server.rollback import credentials, exposure, kinds, mounts, network, objects
 from holdfast.server.rollback.area import Area, Run
 from holdfast.server.rollback.backup import Backup
@@ -187,7 +187,11 @@ async def _report_limits(root: Area) -> None:
     if not (state.deactivated or state.awaits_activation):
         reason = "the cluster was not deactivated, so Vault lacks any password that it has rotated since the snapshot"
         root.add(Severity.NOTE, "snapshot", "", reason)
-    if not await is_vault_mode(txn):
+    mode = await read_setting(txn)
+    if mode.strict_policies and not root.run.baseline.objects:
+        reason = "they had OpenBao's stricter rules for lists and templates, so they grant more if the target is Vault"
+        root.add(Severity.NOTE, "policies", "", reason)
+    if not mode.enabled:
         reason = (
             "it was off, so policies grant other rights in Vault: see `holdfast operator vault-mode enable -dry-run`"
         )
