@@ -28,6 +28,17 @@ def changed_fields(digests: str, data: Mapping[str, Any]) -> list[str]:
     return sorted(name for name, value in data.items() if _field_digest(value) != before.get(name))
 
 
+def normalize_credentials(data: Mapping[str, Any]) -> dict[str, Any]:
+    """Return parameters with a Google key file, which each side spells differently, reduced to its account and key."""
+    if not (key_file := data.get("credentials")):
+        return dict(data)
+    try:
+        fields = json.loads(key_file) if isinstance(key_file, str) else key_file
+        return {**data, "credentials": f"{fields['client_email']} {fields['private_key']}"}
+    except (ValueError, KeyError, TypeError):  # a plugin's parameter of the same name
+        return dict(data)
+
+
 def _field_digest(value: Any) -> str | None:
     normalized = _normalized(value) if value else None
     return None if normalized is None else content_digest(normalized)[:12]

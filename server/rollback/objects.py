@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from holdfast.common.content_digest import changed_fields, field_digests, is_same
+from holdfast.common.content_digest import changed_fields, field_digests, is_same, normalize_credentials
 from holdfast.core.plugin import Field
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.parameters import NEVER_RESTRICTING, makes_difference
@@ -20,6 +20,8 @@ Data = dict[str, Any]
 Credentials = Callable[[Area, str], Awaitable[Data]]
 
 _WRITES_MAX = 3
+_NEVER_READ = frozenset({"use_pre111_group_cn_behavior"})
+"""Parameters that Vault may omit from a read although they are in effect. They count as imported there."""
 _BUILT_IN = ("identity/oidc/key/default", "identity/oidc/provider/default", "identity/oidc/assignment/allow_all")
 
 
@@ -127,8 +129,10 @@ async def carry_object(area: Area, kind: Kind, name: str = "") -> None:
                 await area.delete(path)
                 current = None
             # Vault may have rotated credentials that are still the imported ones in Holdfast.
-            has_new_secrets = changed_fields(area.imported_detail(path) or "{}", secrets)
-            if current is None or has_new_secrets or _is_outdated(wanted, kind.convert(current)):
+            has_new_secrets = changed_fields(area.imported_detail(path) or "{}", normalize_credentials(secrets))
+            unchanged = _NEVER_READ.difference(changed_fields(area.imported_detail(path) or "{}", stored))
+            assumed = {key: stored.get(key) for key in unchanged}
+            if current is None or has_new_secrets or _is_outdated(wanted, assumed | kind.convert(current)):
                 area.changed("create" if current is None else "update", kind.name, path)
                 current = await _replace(area, kind, path, wanted, secrets, current)
             if changed := [key for key in kind.assigned if stored.get(key) != (current or {}).get(key)]:

@@ -15,7 +15,7 @@ from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Step
-from holdfast.common.content_digest import content_digest, field_digests
+from holdfast.common.content_digest import content_digest, field_digests, normalize_credentials
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 
 if TYPE_CHECKING:
@@ -138,7 +138,8 @@ def _read_back(client: Client, path: str, step: Step, **not_read: object) -> str
         data = client.logical.read(path).data
     except (FailedPrecondition, InvalidArgument, NotFound, Unimplemented):
         return ""
-    sent = {name: value for name, value in step.data.items() if isinstance(value, str)}  # a read omits credentials
+    # A read omits credentials.
+    sent = {name: value for name, value in normalize_credentials(step.data).items() if isinstance(value, str)}
     return field_digests({**sent, **not_read, **data}) if data else ""
 
 
