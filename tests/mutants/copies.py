@@ -56,8 +56,8 @@ MUTANTS = (
         Edit(
             "core/leases/engine_calls.py",
             "LeaseHooks.check_allowed",
-            "self._check_side_effects()\nif not self.in_view(entry): ...",
-            "if not self.in_view(entry): ...",
+            "self._check_side_effects()\nif not self.in_view(entry) and current_permit() is None: ...",
+            "if not self.in_view(entry) and current_permit() is None: ...",
         ),
         (fencing("a_fenced_primary_neither_creates_nor_revokes_credentials"),),
     ),
