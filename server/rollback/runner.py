@@ -188,7 +188,7 @@ async def _report_limits(root: Area) -> None:
         reason = "the cluster was not deactivated, so Vault lacks any password that it has rotated since the snapshot"
         root.add(Severity.NOTE, "snapshot", "", reason)
     mode = await read_setting(txn)
-    if mode.strict_policies and not root.run.baseline.objects:
+    if mode.strict_rules and not root.run.baseline.objects:
         reason = "they had OpenBao's stricter rules for lists and templates, so they grant more if the target is Vault"
         root.add(Severity.NOTE, "policies", "", reason)
     if not mode.enabled:

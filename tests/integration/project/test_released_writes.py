@@ -17,8 +17,6 @@ EXEMPT: dict[Parameter, str] = {
     Parameter("sys/replication/performance/secondary/promote", "async"): "likewise",
     Parameter("sys/config/vault-mode", "strict_rules"): "needs level 4, but this check does not write the route",
     Parameter("sys/import/begin", "strict_rules"): "likewise",
-    Parameter("sys/config/vault-mode", "strict_policies"): "needs level 4, but this check does not write the route",
-    Parameter("sys/import/begin", "strict_policies"): "likewise",
     Parameter("sys/leases/after-rollback", "lease_ids"): "not stored; 0.4.0 lacks the route",
     Parameter("sys/storage/raft/demote", "force"): "not stored; 0.4.0 lacks the check that it overrides",
     Parameter("transit/keys/sample/config", "rotation_policy"): "only displayed",
