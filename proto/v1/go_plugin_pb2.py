@@ -14,13 +14,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!holdfast/proto/v1/go_plugin.proto\x12\x0bholdfast.v1\"E\n\rBrokerAddress\x12\x12\n\nservice_id\x18\x01 \x01(\r\x12\x0f\n\x07network\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\"\x1c\n\x0cPluginOutput\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x62\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n!holdfast/proto/v1/go_plugin.proto\x12\x0bholdfast.v1\"E\n\rBrokerAddress\x12\x12\n\nservice_id\x18\x01 \x01(\r\x12\x0f\n\x07network\x18\x02 \x01(\t\x12\x0f\n\x07\x61\x64\x64ress\x18\x03 \x01(\t\"\x1c\n\x0cPluginOutput\x12\x0c\n\x04\x64\x61ta\x18\x02 \x01(\x0c\x42(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'holdfast.proto.v1.go_plugin_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z&holdfast.example/client/gen/holdfastv1'
   _globals['_BROKERADDRESS']._serialized_start=50
   _globals['_BROKERADDRESS']._serialized_end=119
   _globals['_PLUGINOUTPUT']._serialized_start=121

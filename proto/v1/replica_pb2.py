@@ -14,13 +14,14 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fholdfast/proto/v1/replica.proto\x12\x0bholdfast.v1\"\x15\n\x13ReplicaStateRequest\"\xbf\x01\n\x14ReplicaStateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0cstate_digest\x18\x03 \x01(\x0c\x12\x12\n\nlog_digest\x18\x04 \x01(\x0c\x12\x16\n\x0e\x63ompared_index\x18\x05 \x01(\x04\x12\x16\n\x0escrubbed_index\x18\x06 \x01(\x04\x12\x11\n\tdiffering\x18\x07 \x03(\t\x12\x12\n\nhistory_id\x18\x08 \x01(\t2e\n\x0eReplicaService\x12S\n\x0cReplicaState\x12 .holdfast.v1.ReplicaStateRequest\x1a!.holdfast.v1.ReplicaStateResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fholdfast/proto/v1/replica.proto\x12\x0bholdfast.v1\"\x15\n\x13ReplicaStateRequest\"\xbf\x01\n\x14ReplicaStateResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x15\n\rapplied_index\x18\x02 \x01(\x04\x12\x14\n\x0cstate_digest\x18\x03 \x01(\x0c\x12\x12\n\nlog_digest\x18\x04 \x01(\x0c\x12\x16\n\x0e\x63ompared_index\x18\x05 \x01(\x04\x12\x16\n\x0escrubbed_index\x18\x06 \x01(\x04\x12\x11\n\tdiffering\x18\x07 \x03(\t\x12\x12\n\nhistory_id\x18\x08 \x01(\t2e\n\x0eReplicaService\x12S\n\x0cReplicaState\x12 .holdfast.v1.ReplicaStateRequest\x1a!.holdfast.v1.ReplicaStateResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'holdfast.proto.v1.replica_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
-  DESCRIPTOR._loaded_options = None
+  _globals['DESCRIPTOR']._loaded_options = None
+  _globals['DESCRIPTOR']._serialized_options = b'Z&holdfast.example/client/gen/holdfastv1'
   _globals['_REPLICASTATEREQUEST']._serialized_start=48
   _globals['_REPLICASTATEREQUEST']._serialized_end=69
   _globals['_REPLICASTATERESPONSE']._serialized_start=72
