@@ -86,6 +86,8 @@ test-exhaustive: dev ## run the tests that CI omits: repetitions, full compariso
 		-o "$(abspath $(VENV))/vault-plugin-secrets-kv" github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
 	@! command -v micromamba > /dev/null || test -d $(VENV)/terraform-aws/plugins || \
 		micromamba create -q -y -p "$(abspath $(VENV))/terraform-aws" -c conda-forge terraform-provider-aws=6.46
+	@export PATH="$(abspath $(BIN)):$(abspath $(VENV))/go/bin:$$PATH"; \
+		! { command -v go && command -v mvn && command -v npm; } > /dev/null || $(MAKE) -s -C examples
 	@$(PYTEST_BY_FILE) -m "exhaustive or hypothesis" --hypothesis-profile=many $(TESTS)
 
 test-all: test test-long test-exhaustive ## run test, test-long, test-exhaustive and 300 simulations

@@ -62,7 +62,7 @@ def _find(name: str) -> str | None:
         return next((str(path) for path in _FILES[name] if path.exists()), None)
     installed = [
         _VENV / prefix / "bin"
-        for prefix in ("vault", "helm", "kubectl", "kubernetes", "rabbitmq", "terraform", "newest-python")
+        for prefix in ("vault", "helm", "kubectl", "kubernetes", "rabbitmq", "terraform", "go", "newest-python")
     ]
     postgres = sorted(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda path: -float(path.parent.name))
     system = [os.environ.get("PATH", os.defpath), *postgres, "/usr/local/sbin", "/usr/sbin", "/sbin"]
