@@ -25,13 +25,16 @@ class Reply(msgspec.Struct):
     body: bytes
     trailers: list[tuple[bytes, bytes]] | None = None
 
-    async def __call__(self, _scope: Scope, _receive: Receive, send: Send) -> None:
-        """Send the response, as an application."""
+    def to_events(self) -> list[Event]:
+        """Return the events that an application would send."""
         start = {"status": self.status, "headers": self.headers, "trailers": bool(self.trailers)}
-        await send({"type": "http.response.start", **start})
-        await send({"type": "http.response.body", "body": self.body})
+        events: list[Event] = [
+            {"type": "http.response.start", **start},
+            {"type": "http.response.body", "body": self.body},
+        ]
         if self.trailers:
-            await send({"type": "http.response.trailers", "headers": self.trailers})
+            events.append({"type": "http.response.trailers", "headers": self.trailers})
+        return events
 
     def __repr__(self) -> str:
         return f"<Reply {self.status}>"

@@ -1,12 +1,14 @@
 """Serves the ordinary reads of one event loop iteration in one task, without the ASGI application.
 
 The HTTP server offers each complete request. One that is not taken here, or that the core then leaves unserved, goes to
-the application as if it had just arrived. See core/reads/DESIGN.md.
+the application with the rest of its timeout. See core/reads/DESIGN.md.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 
 import msgspec
 
@@ -14,12 +16,13 @@ from holdfast.core.http_settings import HttpSettings
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.reads.batch_queue import BatchQueue
 from holdfast.core.request import Request, Response
-from holdfast.gateways.common.call import VAULT_MODE, select_audited_headers
+from holdfast.gateways.asgi import Receive, Reply, Scope, Send
+from holdfast.gateways.common.call import VAULT_MODE, select_audited_headers, timeout_of
 from holdfast.gateways.common.interceptor import Interceptor, ReadBatch
 from holdfast.gateways.common.read_format import ReadFormat
 from holdfast.gateways.grpc.reads import GET_PATH, GRPC_READ
 from holdfast.gateways.http.exchange import Exchange
-from holdfast.gateways.listener_rules import ReadRules
+from holdfast.gateways.listener_rules import TIMEOUT_KEY, ReadRules
 from holdfast.gateways.vault.reads import VAULT_READ
 from holdfast.gateways.vault.requests import PREFIX
 from holdfast.proto.errors import HoldfastError
@@ -36,6 +39,8 @@ class _Read(msgspec.Struct):
     body: bytes
     format: ReadFormat
     rules: ReadRules
+    timeout_s: float | None = None
+    """Known once the request is parsed."""
 
 
 class BatchedReads:
@@ -74,10 +79,15 @@ class BatchedReads:
     async def _serve(self, reads: Sequence[_Read]) -> None:
         """Respond to each read, or pass it to the application."""
         unanswered = dict(enumerate(reads))
+        clock = asyncio.get_running_loop().time
+        started_s = clock()
 
         def decline(indexes: Iterable[int]) -> None:
             for index in sorted(indexes):
-                unanswered.pop(index).exchange.start()
+                read = unanswered.pop(index)
+                if read.timeout_s is not None:
+                    read.exchange.scope[TIMEOUT_KEY] = timeout_of(started_s + read.timeout_s - clock())
+                read.exchange.start()
 
         try:
             self._on_batch()
@@ -99,10 +109,15 @@ class BatchedReads:
                     reply = read.format.encode_error(request, outcome)
                 if read.rules.add_headers is not None:
                     reply.headers = read.rules.add_headers(reply.status, reply.headers)
-                unanswered.pop(index).exchange.respond(reply)
+                if not unanswered.pop(index).exchange.respond_now(reply):
+                    read.exchange.start(partial(self._send_slowly, reply))
         finally:
             self._in_flight -= len(reads)
             decline(unanswered)
+
+    async def _send_slowly(self, reply: Reply, _scope: Scope, _receive: Receive, send: Send) -> None:
+        """Send a response that must wait for its client, and count its bytes meanwhile."""
+        await self._interceptor.outflow.send(send, len(reply.body), *reply.to_events())
 
     def _parse(self, read: _Read, settings: HttpSettings) -> Request | None:
         scope = read.exchange.scope
@@ -122,4 +137,5 @@ class BatchedReads:
             request = msgspec.structs.replace(request, headers=headers)
         if request.timeout_s > rules.timeout_s:
             request = msgspec.structs.replace(request, timeout_s=rules.timeout_s)
+        read.timeout_s = request.timeout_s
         return request

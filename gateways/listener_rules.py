@@ -15,7 +15,10 @@ from holdfast.gateways.vault.snapshots import SNAPSHOT_PATHS
 from holdfast.proto.errors import InvalidArgument
 
 TIMEOUT_KEY = "timeout_s"
-"""The scope key of the listener's `max_request_duration`. A worker process relays it with the rest of the scope."""
+"""The scope key of the listener's `max_request_duration`, or of the time that a batch has left to a read.
+
+A worker process relays it with the rest of the scope.
+"""
 
 PUBLIC_METRICS_KEY = "public_metrics"
 """The scope key that marks a read of `sys/metrics` on a listener with `unauthenticated_metrics_access`."""
@@ -92,7 +95,7 @@ def _mark_metrics(app: App) -> App:
 
 def _limit_duration(app: App, timeout_s: float) -> App:
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
-        scope[TIMEOUT_KEY] = timeout_s
+        scope.setdefault(TIMEOUT_KEY, timeout_s)  # a batch has already applied the limit
         await app(scope, receive, send)
 
     return serve

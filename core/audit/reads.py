@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Sequence
 
+from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.entries import AuditCaller, AuditEntry
 from holdfast.core.audit.trail import (
@@ -88,5 +89,6 @@ class BatchAudit:
             try:
                 await broker.taken(delivery)
             except AuditFailed as error:
+                drop_traceback(error)
                 failures |= dict.fromkeys(self._lines[broker], error)
         return failures

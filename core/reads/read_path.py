@@ -68,7 +68,9 @@ class ReadPath:
         waiting = {
             index: request
             for index, request in requests.items()
-            if request.consistency is not Consistency.STALE and self.batch.accepts(request)
+            if request.consistency is not Consistency.STALE
+            and request.timeout_s > SHARED_BARRIER_S
+            and self.batch.accepts(request)
         }
         decline(requests.keys() - waiting.keys())
         if not waiting:

@@ -91,13 +91,13 @@ class Exchange(ABC):
         self._task = server.loop.create_task(self._run(app or server.app), context=server.context.copy())
         server.tasks.add(self._task)
 
-    def respond(self, reply: Reply) -> None:
-        """End a request that a batch has taken. A task is needed only if the response must wait for the client."""
-        if not self.aborted and self._send_now(reply):
-            self.response_started = self.response_complete = True
-            self._finish()
-        else:
-            self.start(reply)
+    def respond_now(self, reply: Reply) -> bool:
+        """End a request that a batch has taken. Return False if that needs a task, which the caller must `start`."""
+        if self.aborted or not self._send_now(reply):
+            return False
+        self.response_started = self.response_complete = True
+        self._finish()
+        return True
 
     def add_body(self, data: bytes) -> None:
         """Buffer a part of the request body for the application."""

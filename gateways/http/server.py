@@ -40,7 +40,7 @@ class Server:
     tls_context: None for plain HTTP. It may be replaced; existing connections are not affected.
     stall_s: how long a client may stall a request by neither reading nor sending.
     context: each request starts with a copy, even if an earlier request's task starts it.
-    offer: receives each complete request and its body. If it returns True, it later calls `respond` or `start`.
+    offer: receives each complete request and its body. If it returns True, it later calls `respond_now` or `start`.
     tasks: the running requests.
     """
 

@@ -2,15 +2,18 @@
 
 import asyncio
 import contextlib
+import gc
 import re
 from unittest import mock
 
+import h2.connection
+import h2.settings
 import pytest
 from support.read_front import PROTOCOLS, encode_get, read_front
 
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.reads.batch_queue import READS_MAX
-from holdfast.proto.errors import NoLeader, Unavailable
+from holdfast.proto.errors import AuditFailed, NoLeader, Unavailable
 
 each_protocol = pytest.mark.parametrize("protocol", PROTOCOLS)
 
@@ -197,3 +200,53 @@ async def test_reads_that_a_batch_declines_do_not_wait_for_its_read_barrier():
             assert not waiting.done()
             passed.set()
             assert b"value-a" in (await waiting).body
+
+
+@pytest.mark.parametrize("timeout_ms", [500, 5000])
+@pytest.mark.parametrize("settings", [{}, {"max_request_duration": 20}])
+async def test_the_wait_for_a_leader_ends_within_the_clients_deadline(timeout_ms, settings):
+    async with warm("grpc", **settings) as (front, read):
+        loop = asyncio.get_running_loop()
+        real_time = loop.time
+        waits = []
+
+        async def barrier(timeout_s):
+            waits.append(timeout_s)
+            raise NoLeader("no leader")
+
+        def time():
+            return real_time() + sum(waits)
+
+        with behind_the_leader(front, barrier), mock.patch.object(loop, "time", time):
+            assert not (await read("a", {"grpc-timeout": f"{timeout_ms}m"})).succeeded
+        assert sum(waits) <= timeout_ms / 1000
+
+
+async def test_a_response_that_the_client_does_not_accept_is_counted():
+    async with warm("h2") as (front, _):
+        client = h2.connection.H2Connection()
+        client.initiate_connection()
+        client.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
+        target = [(":scheme", "http"), (":authority", "node"), (":method", "GET"), (":path", "/v1/secret/data/a")]
+        client.send_headers(1, [*target, ("x-vault-token", front.token)], end_stream=True)
+        reader, writer = await asyncio.open_connection("127.0.0.1", front.batched.port)
+        with contextlib.closing(writer):
+            writer.write(client.data_to_send())
+            await reader.readuntil(b"no-store")
+            assert not front.general_calls
+            assert front.interceptor.outflow.held_bytes > 0
+
+
+async def test_an_audit_failure_leaves_no_reference_cycle():
+    def count_failures():
+        return sum(type(value) is AuditFailed for value in gc.get_objects(generation=0))
+
+    async with warm() as (front, read):
+        front.device.fails = True
+        gc.disable()
+        try:
+            before = count_failures()
+            assert not (await read()).succeeded
+            assert count_failures() == before
+        finally:
+            gc.enable()
