@@ -37,6 +37,13 @@ _FAILURES = (redis.RedisError, OSError, ValueError)
 _NO_ACL_FILE = "not configured to use an ACL file"
 """The servers have no error code for this."""
 
+SAVED_MARKER = "holdfast-acl-saved"
+"""A disabled user without permissions, which records that Holdfast has saved this server's ACL file.
+
+A server reports a read-only file like a full disk. Each save writes all users, whichever mount, leader or cluster
+requests it, so only the server can remember whether its file may contain one of them.
+"""
+
 _CONNECTION_LOST = "the connection to the database was lost: check that the server is healthy"
 
 _OTHER_NODES = re.compile(rb"^(role:(?!master)|connected_slaves:[1-9]|cluster_enabled:1)", re.MULTILINE)
@@ -231,8 +238,7 @@ def _delete_user(deleted: _Deleted, connection: _Connection, name: str, until: D
 
 def _has_other_nodes(connection: Any) -> bool:
     try:
-        connection.send_command("INFO")
-        info = connection.read_response()
+        info = _run(connection, "INFO")
     except redis.ResponseError:  # INFO is not a required permission
         return False
     except _FAILURES:
@@ -240,24 +246,24 @@ def _has_other_nodes(connection: Any) -> bool:
     return isinstance(info, bytes) and _OTHER_NODES.search(info) is not None
 
 
-def _save(connection: Any) -> HoldfastError | None:
-    """Save the ACL file. Log a failure, and return it if a restart could bring back a deleted user.
-
-    A server reports a read-only file like a full disk, so only a denied ACL SAVE declares the file read-only.
-    """
+def _save(connection: _Connection) -> HoldfastError | None:
+    """Save the ACL file. Log a failure, and return it if a restart could bring back a deleted user."""
     failure: HoldfastError | None = None
     try:
-        connection.send_command("ACL", "SAVE")
-        connection.read_response()
+        _run(connection, "ACL", "SAVE")
+        if not _has_marker(connection):
+            _run(connection, "ACL", "SETUSER", SAVED_MARKER, "OFF")
+            _run(connection, "ACL", "SAVE")
     except redis.exceptions.NoPermissionError:
         pass
     except redis.ResponseError as error:
         if _NO_ACL_FILE in str(error):
             return None
-        failure = FailedPrecondition(
-            "the database cannot write its ACL file: see its log. If the file is meant to be read-only, add"
-            " -acl|save to the connection's user"
-        )
+        if _has_marker(connection) is not False:
+            failure = FailedPrecondition(
+                "the database cannot write its ACL file, which may contain the user: see its log. If the file is meant"
+                " to be read-only and contains no dynamic user, add -acl|save to the connection's user"
+            )
     except _FAILURES:
         failure = Unavailable(_CONNECTION_LOST)
     else:
@@ -265,6 +271,19 @@ def _save(connection: Any) -> HoldfastError | None:
     remedy = "to keep changes across a restart, make the ACL file writable and grant +acl|save to the engine's user"
     log.warning("database_acl_not_saved", server=_address(connection), message=failure.message if failure else remedy)
     return failure
+
+
+def _has_marker(connection: _Connection) -> bool | None:
+    """Return whether SAVED_MARKER exists, or None if the server does not say."""
+    try:
+        return _run(connection, "ACL", "GETUSER", SAVED_MARKER) is not None
+    except _FAILURES:
+        return None
+
+
+def _run(connection: Any, *command: str) -> Any:
+    connection.send_command(*command)
+    return connection.read_response()
 
 
 def _address(connection: _Connection) -> str:
@@ -287,8 +306,7 @@ def _acl(connection: Any, until: Deadline, subcommand: str, *arguments: str) -> 
     """Run an ACL command, which is atomic. Raises NothingDone if it is rejected, or Unavailable."""
     until.remaining_s()
     try:
-        connection.send_command("ACL", subcommand, *arguments)
-        return connection.read_response()
+        return _run(connection, "ACL", subcommand, *arguments)
     except redis.exceptions.NoPermissionError:
         remedy = f"grant +acl|{subcommand.lower()} to the connection's user"
     except redis.ResponseError:

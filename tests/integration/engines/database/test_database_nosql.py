@@ -26,6 +26,7 @@ from holdfast.engines.database.driver_parameters import pop_driver_parameters
 from holdfast.engines.database.drivers import Connections
 from holdfast.engines.database.mongodb_connections import parse_url
 from holdfast.engines.database.records import Config
+from holdfast.engines.database.redis import SAVED_MARKER
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 pytestmark = pytest.mark.slow
@@ -303,13 +304,30 @@ async def test_valkey_revocation_fails_until_it_is_saved(tmp_path: Path, valkey:
         await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
 
 
-async def test_valkey_acl_file_is_read_only_only_if_saving_is_denied(tmp_path: Path) -> None:
+async def test_valkey_revocation_succeeds_if_the_acl_file_was_never_writable(tmp_path: Path) -> None:
     directory = tmp_path / "present"
     directory.mkdir()
     with valkey_server(directory / "acl") as server:
         directory.rename(tmp_path / "hidden")
         rig = await start(server)
         name, password, lease_id = await issue(rig)
+        await revoke(rig, lease_id)
+        assert not server.logs_in(name, password)
+        assert set(server.admin.acl_users()) == {"default", ADMIN}
+
+
+async def test_valkey_revocation_fails_if_another_cluster_has_saved_the_user(tmp_path: Path) -> None:
+    directory = tmp_path / "present"
+    directory.mkdir()
+    with valkey_server(directory / "acl") as server:
+        hidden = directory.rename(tmp_path / "hidden")
+        rig = await start(server)
+        name, password, lease_id = await issue(rig)
+        hidden.rename(directory)
+        await issue(await start(server))
+        server.admin.acl_load()  # as after a restart
+        assert not server.logs_in(SAVED_MARKER, password)
+        directory.rename(hidden)
         with pytest.raises(FailedPrecondition, match="failed to revoke"):
             await rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
         assert not server.logs_in(name, password)
