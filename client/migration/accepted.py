@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import codecs
 import hashlib
+import io
 import json
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 from holdfast.client.local_errors import LocalError
 from holdfast.common.migration.findings import Finding
 
-_FILE_BYTES_MAX = 16 << 20
+_LINE_CHARS_MAX = 1 << 20
 _ID_DIGITS = 12
 _LINE = re.compile(rf"([0-9a-f]{{{_ID_DIGITS}}})([\s:,;#].*)?", re.IGNORECASE)
 _ACCESSOR = re.compile(r" \(accessor [^)]*\)")
@@ -49,21 +51,8 @@ def read_accepted(file: Path | None) -> frozenset[str]:
     """Return the IDs in a file, or none without a file. Raises LocalError."""
     if file is None:
         return frozenset()
-    try:
-        with file.open("rb") as stream:
-            content = stream.read(_FILE_BYTES_MAX + 1)
-    except OSError as error:
-        raise LocalError(f"cannot read {file}: {error.strerror}.", field="accepted") from None
-    if len(content) > _FILE_BYTES_MAX:
-        raise LocalError(
-            f"{file} is larger than {_FILE_BYTES_MAX >> 20} MiB: check that it is the list of accepted differences,"
-            " and keep only the ID on each line.",
-            field="accepted",
-        )
-    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
-    lines = content.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace").splitlines()
     ids = set()
-    for number, line in enumerate(map(str.strip, lines), 1):
+    for number, line in enumerate(map(str.strip, _read_lines(file)), 1):
         if matched := _LINE.fullmatch(line):
             ids.add(matched[1].lower())
         elif line and not line.startswith("#"):
@@ -73,3 +62,18 @@ def read_accepted(file: Path | None) -> frozenset[str]:
                 field="accepted",
             )
     return frozenset(ids)
+
+
+def _read_lines(file: Path) -> Iterator[str]:
+    """Yield the beginning of each line, so that a huge file does not exhaust the memory. Raises LocalError."""
+    try:
+        with file.open("rb") as stream:
+            is_utf16 = stream.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # as PowerShell writes
+            text = io.TextIOWrapper(stream, "utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+            begins_line = True
+            while part := text.readline(_LINE_CHARS_MAX):
+                if begins_line:
+                    yield from part.splitlines()
+                begins_line = part.endswith("\n")
+    except OSError as error:
+        raise LocalError(f"cannot read {file}: {error.strerror}.", field="accepted") from None

@@ -33,7 +33,6 @@ CHANGES: Mapping[str, Sequence[Change]] = {
     "0.4.0": (
         Change("default TTL", checks.default_ttls, "Credentials without a TTL last 768h: set default_lease_ttl."),
         Change("imports from OpenBao", "the source of the import"),
-        Change("YAML data files", _CLIENTS),
         Change("migrate rollback", _CLIENTS),
         Change("idle connections", _CLIENTS),
         Change("database connections", checks.shared_connections, "max_open_connections now applies to each mount."),
@@ -47,7 +46,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change(
             "Redis and Valkey",
             checks.redis_connections,
-            "Grant +acl|save +info, or -acl|save if the ACL file is read-only.",
+            "Grant +acl|save +info, so that changes survive a restart.",
         ),
         Change("rotation windows", "the schedule of each secret and static role"),
         Change("rotation metrics", _DEPLOYMENT),

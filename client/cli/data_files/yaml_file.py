@@ -11,9 +11,6 @@ from holdfast.client.cli.data_files.errors import DUPLICATE_KEY, error_at
 from holdfast.client.local_errors import LocalError
 from holdfast.common import json_codec
 
-VALUES_MAX = 50_000
-"""The parser's time depends on the number of values much more than on their size."""
-
 _LITERAL = re.compile(r"0|-?[1-9][0-9]*|-?(0|[1-9][0-9]*)\.[0-9]+([eE][-+][0-9]+)?")
 """The unquoted values that JSON, YAML 1.1 and YAML 1.2 all read as the same number."""
 
@@ -66,7 +63,6 @@ class _Reader:
     def __init__(self, text: str, source: str) -> None:
         self._text = text
         self._source = source
-        self._value_count = 0
         self._events = iter(yaml.parse(text, yaml.SafeLoader))
 
     def read_document(self) -> dict[str, Any]:
@@ -81,9 +77,6 @@ class _Reader:
         return data
 
     def _read_value(self, event: Any) -> Any:
-        self._value_count += 1
-        if self._value_count > VALUES_MAX:
-            raise self._error(event, f"the file has more than {VALUES_MAX:,} values. Split it, or convert it to JSON")
         if isinstance(event, yaml.ScalarEvent):
             if event.tag == _FLOAT_TAG and not event.anchor and _NUMBER.fullmatch(event.value):
                 return json_codec.loads(event.value)

@@ -1,6 +1,7 @@
-"""Input files that are too large to read."""
+"""Large input files."""
 
 import os
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -10,16 +11,25 @@ from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import read_accepted
 
 
-def test_large_list_of_accepted_differences_is_rejected(tmp_path: Path) -> None:
+def test_large_list_of_accepted_differences_is_read(tmp_path: Path) -> None:
+    file = tmp_path / "accepted.txt"
+    file.write_text(f"{'a' * 12} {'x' * (17 << 20)}\n{'b' * 12}")
+    assert read_accepted(file) == {"a" * 12, "b" * 12}
+
+
+def test_huge_file_of_another_kind_is_rejected_without_loading_it(tmp_path: Path) -> None:
     file = tmp_path / "accepted.txt"
     file.touch()
-    os.truncate(file, 17 << 20)
-    with pytest.raises(LocalError, match="larger than 16 MiB"):
-        read_accepted(file)
+    os.truncate(file, 64 << 20)
+    tracemalloc.start()
+    try:
+        with pytest.raises(LocalError, match="line 1 of"):
+            read_accepted(file)
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 16 << 20
 
 
-def test_yaml_with_too_many_values_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(yaml_file, "VALUES_MAX", 4)
-    assert yaml_file.parse_yaml("a: [1, []]", "file") == {"a": [1, []]}
-    with pytest.raises(LocalError, match="more than 4 values"):
-        yaml_file.parse_yaml("a: [1, [2]]", "file")
+def test_yaml_with_many_values_is_read() -> None:
+    assert yaml_file.parse_yaml("a:\n" + "- x\n" * 51_000, "file") == {"a": ["x"] * 51_000}
