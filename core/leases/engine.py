@@ -7,6 +7,7 @@ revocation call the engines that issued the leases.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -248,14 +249,12 @@ class LeasesEngine:
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
             return await revoke_tokens(ctx, txn, relative)
         mounts = await prefixes.mounts_under(txn, prefix)
-        ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if _is_synchronous(ctx) else 0)
+        searched_max = math.inf if ctx.data["sync"] else prefixes.SEARCHED_MAX  # the deadline still applies
+        ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if _is_synchronous(ctx) else 0, searched_max)
         if ids is not None:
             return await self._revoke_now(txn, ids, ctx) if ids else count_response(0)
         if ctx.data["sync"]:
-            raise FailedPrecondition(
-                f"there are over {SYNC_MAX} leases under this prefix, or over {prefixes.SEARCHED_MAX} in its mount:"
-                " revoke them without sync"
-            )
+            raise FailedPrecondition(f"there are over {SYNC_MAX} leases under this prefix: revoke them without sync")
         await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix, mounts=mounts), ctx.random_bytes)
         return _queued(
             ctx, "the leases are being revoked in the background; sys/leases/count reports any that cannot be revoked"

@@ -18,7 +18,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.storage.transaction import Transaction
 
 SEARCHED_MAX = 50_000
-"""The number of index entries in which a request looks for leases from before a move."""
+"""The number of index entries in which a request looks for leases from before a move, if it may queue instead."""
 
 _PAGE = 100
 
@@ -40,7 +40,9 @@ async def mounts_under(txn: Transaction, prefix: str) -> dict[str, str]:
     }
 
 
-async def find_ids(txn: Transaction, prefix: str, mounts: Mapping[str, str], limit: int) -> list[str] | None:
+async def find_ids(
+    txn: Transaction, prefix: str, mounts: Mapping[str, str], limit: int, searched_max: float = SEARCHED_MAX
+) -> list[str] | None:
     """Return the IDs of the leases under a prefix; None if there are over `limit`, or too many to search."""
     view = txn.view(LEASES_PREFIX)
     walk = Walk(f"entry/{prefix}" if prefix else "entry")
@@ -49,10 +51,12 @@ async def find_ids(txn: Transaction, prefix: str, mounts: Mapping[str, str], lim
         ids.extend(path.removeprefix("entry/") for path in paths)
         if len(ids) > limit:
             return None
-    return await txn.unchecked(_add_moved(view, ids, mounts, limit))
+    return await txn.unchecked(_add_moved(view, ids, mounts, limit, searched_max))
 
 
-async def _add_moved(view: StorageView, ids: list[str], mounts: Mapping[str, str], limit: int) -> list[str] | None:
+async def _add_moved(
+    view: StorageView, ids: list[str], mounts: Mapping[str, str], limit: int, searched_max: float
+) -> list[str] | None:
     searched = 0
     for uuid, inner in mounts.items():
         async for lease_id in ids_of_mount(view, uuid):
@@ -61,7 +65,7 @@ async def _add_moved(view: StorageView, ids: list[str], mounts: Mapping[str, str
                 entry = await store.load(view, lease_id)
                 if entry is not None and entry.was_issued_under(inner):
                     ids.append(lease_id)
-            if len(ids) > limit or searched > SEARCHED_MAX:
+            if len(ids) > limit or searched > searched_max:
                 return None
     return ids
 

@@ -99,13 +99,13 @@ async def test_prefix_covers_leases_from_before_a_move(namespace: str, route: st
     assert await revoke("shop") == {old["web2"]}
 
 
-async def test_sync_revocation_is_rejected_if_the_search_is_incomplete(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_sync_revocation_searches_all_of_a_large_mount(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(prefixes, "SEARCHED_MAX", 1)
     node = await lease_node()
     await issue_at(node, "lease", "a")
     await issue_at(node, "lease", "b")
-    with pytest.raises(FailedPrecondition, match="without sync"):
-        await node.ask("update", "sys/leases/revoke-prefix/lease/creds/a", {"sync": True})
+    await node.ask("update", "sys/leases/revoke-prefix/lease/creds/a", {"sync": True})
+    assert len((await node.ask("list", "lease/live"))["keys"]) == 1
 
 
 @pytest.mark.parametrize("path", ["team/sys/mounts/db", "sys/namespaces/team"])
