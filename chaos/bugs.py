@@ -41,6 +41,10 @@ def _before_each_request(code: str) -> Patch:
         f"""        async def handle(request):
 {lines}            return await self._core.handle(request)
 
+        async def decline_all(requests, decline):  # a batched read would bypass `handle`
+            return {{}}
+
+        self._core.read_batch = decline_all
         self._handle = self._workers.with_seal_wait(handle)
 """,
     )
@@ -105,8 +109,8 @@ BUGS: dict[str, KnownBug] = {
             ),
             Patch(
                 "core/reads/read_path.py",
-                "if not intake.consensus.current() and any(",
-                "if intake.consensus.leader_id() == intake.node_id and not intake.consensus.status().ready and any(",
+                "if self.intake.consensus.current():",
+                "if self.intake.consensus.leader_id() != self.intake.node_id or self.intake.consensus.status().ready:",
             ),
         ),
     ),
@@ -143,9 +147,9 @@ BUGS: dict[str, KnownBug] = {
             ),
             Patch(
                 "core/reads/read_path.py",
-                "if not intake.consensus.current() and any(",
-                'is_kept = intake.gate() is vars(intake.gate.__self__).get("_kept")\n'
-                "        if not is_kept and not intake.consensus.current() and any(",
+                "if self.intake.consensus.current():",
+                'is_kept = self.intake.gate() is vars(self.intake.gate.__self__).get("_kept")\n'
+                "        if is_kept or self.intake.consensus.current():",
             ),
         ),
     ),

@@ -102,8 +102,9 @@ class _Pause:
                 connection.request("auth/token/lookup-self", token)
         self._write(other_client, "before")
         token_writer.request(_OTHER_SECRET, token, {"data": {VALUE: 0}})
-        token_reader.request(_OTHER_SECRET, token)
-        reader.request(_REGISTER, cluster.token)
+        for _ in range(2):  # the second read is batched, and batches cache their own records
+            token_reader.request(_OTHER_SECRET, token)
+            reader.request(_REGISTER, cluster.token)
 
         with _paused([pid]):
             self._apply(change, other_client, token)
