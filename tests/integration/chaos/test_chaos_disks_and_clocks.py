@@ -58,6 +58,7 @@ def test_killing_all_nodes_loses_no_acknowledged_write(world: World) -> None:
     assert value(world, "all") == 7
 
 
+@pytest.mark.exhaustive
 def test_paused_node_does_not_respond_until_resumed(world: World) -> None:
     injection = pause("follower").inject(world)
     (victim,) = injection.targets
@@ -116,6 +117,7 @@ def test_write_failure_stops_node_until_restart(world: World) -> None:
     eventually(lambda: caught_up(world, victim), "the node serves again")
 
 
+@pytest.mark.exhaustive
 def test_slow_fsync_on_majority_delays_acknowledgements(world: World) -> None:
     injection = slow_sync("majority", 400).inject(world)
     began = time.monotonic()
@@ -147,6 +149,7 @@ def test_the_wall_clock_of_the_leader_jumps_and_leadership_stays(world: World) -
     eventually_passes(uses_corrected_time, "followers, which also evaluate writes, learn the leader's time")
 
 
+@pytest.mark.exhaustive
 def test_clock_drift_changes_clock_rate(world: World) -> None:
     def is_ahead() -> None:
         put(world, "drift", 1)

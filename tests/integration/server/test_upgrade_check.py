@@ -77,6 +77,7 @@ def file_device(path: Path) -> dict[str, Any]:
     return {"type": "file", "options": {"file_path": str(path)}}
 
 
+@pytest.mark.exhaustive
 def test_check_of_0_3_0_names_the_affected_objects_and_predicts_the_audit_devices() -> None:
     with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.3.0")) as running, running.client() as client:
         (node,) = running.cluster.nodes

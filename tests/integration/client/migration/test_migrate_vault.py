@@ -482,6 +482,7 @@ def test_incremental_copy_adds_new_data(moving: Holdfast, vault: VaultServer, fl
     assert counts(moving, f"{flags} -path=secret/{path}") == {"mount same": 1, "secret same": 1}
 
 
+@pytest.mark.exhaustive
 def test_subtree_is_copied_to_another_path(moving: Holdfast, vault: VaultServer) -> None:
     for path in ("part/a", "part/old/b", "part/old/c/d", "party"):
         vault.client.secrets.kv.v2.create_or_update_secret(path, {"path": path})
@@ -513,6 +514,7 @@ def test_concurrent_source_change_is_detected(running: Running, vault: VaultServ
     assert sorted(entry.name for entry in report.unverified) == ["secret/busy/a", "secret/busy/c"]
 
 
+@pytest.mark.exhaustive
 def test_source_token_scoped_to_one_folder_suffices(moving: Holdfast, vault: VaultServer) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("mine/a", {"n": 1})
     rules = 'path "secret/metadata/mine*" { capabilities = ["read", "list"] }\n'
@@ -527,6 +529,7 @@ def test_source_token_scoped_to_one_folder_suffices(moving: Holdfast, vault: Vau
     assert "folder secret/: failed: the token may not list it" in refused
 
 
+@pytest.mark.exhaustive
 def test_target_token_scoped_to_one_mount_suffices(moving: Holdfast, vault: VaultServer) -> None:
     vault.client.secrets.kv.v2.create_or_update_secret("theirs/a", {"n": 1})
     moving("secrets enable -path=theirs/kv kv")

@@ -33,6 +33,7 @@ def test_offline_node_catches_up_by_snapshot_after_log_compaction(running: Runni
 
 @pytest.mark.timeout(600)
 @pytest.mark.slow  # needs the log that the test above has trimmed
+@pytest.mark.exhaustive
 def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None:
     joining = LocalNode("node-4", running.cluster.directory / "node-4", *free_ports(3))
     running.cluster.add_node_files(joining, founding=False)

@@ -122,6 +122,7 @@ def test_rebuild_from_the_secondary_then_keep_its_data_after_a_restore(tmp_path:
         assert value(paris, "today") == "today"
 
 
+@pytest.mark.exhaustive
 def test_keep_the_data_of_the_rebuilt_primary(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as paris:
         sites = Sites(tmp_path, london, paris)

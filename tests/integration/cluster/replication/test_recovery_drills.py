@@ -174,6 +174,7 @@ def test_a_failover_drill_and_the_return_to_service(tmp_path: Path) -> None:
         assert read(london, "secret/data/myapp/db")["data"] == {"password": "from production"}
 
 
+@pytest.mark.exhaustive
 def test_a_restore_warns_without_drill_and_begins_one_over_http(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as oslo:
         shown = Terminal(tmp_path, london=london, oslo=oslo).run(

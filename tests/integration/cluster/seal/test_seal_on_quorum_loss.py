@@ -163,6 +163,7 @@ def test_node_paused_beyond_grace_period_serves_no_stale_read() -> None:
             await_serving(running, [sleeper])
 
 
+@pytest.mark.exhaustive
 def test_node_keeps_keys_when_seal_on_quorum_loss_is_disabled() -> None:
     seal = {"quorum_loss_grace": 1, "seal_on_quorum_loss": False}
     with running_cluster(3, prepare=configured(seal=seal)) as running:
@@ -202,6 +203,7 @@ def test_peer_unseal_recovers_minority_and_restarted_node() -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_manual_unseal_reaches_every_connected_node() -> None:
     seal = {"quorum_loss_grace": GRACE_S, "on_quorum_return": "manual"}
     with partitionable_cluster(5, seal, lambda cluster: extend_election_timeouts(cluster.nodes)) as (

@@ -159,6 +159,7 @@ def test_restart_unseals_with_any_live_provider_or_shares(kms: MotoKms, tmp_path
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_healed_minority_auto_unseals_unless_sealed_manually(tmp_path: Path) -> None:
     seal = section({"dev": {"type": "age", "identity_file": identity(tmp_path)}}, quorum_loss_grace="5s")
     with partitionable_cluster(5, seal) as (running, partition):
@@ -182,6 +183,7 @@ def test_healed_minority_auto_unseals_unless_sealed_manually(tmp_path: Path) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.exhaustive
 def test_pkcs11_and_transit_providers_unseal_nodes(
     vault: TransitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -230,6 +232,7 @@ def test_pkcs11_and_transit_providers_unseal_nodes(
         assert not any(secret in logs for secret in (PIN, "s.token", "s.renewed"))
 
 
+@pytest.mark.exhaustive
 def test_peer_unseal_is_fallback_when_providers_fail(tmp_path: Path) -> None:
     key_file = Path(identity(tmp_path))
     seal = section({"dev": {"type": "age", "identity_file": str(key_file)}}, share_with_peers=True)

@@ -68,6 +68,7 @@ def s3(monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
     server.stop()
 
 
+@pytest.mark.exhaustive
 def test_s3_upload_failures_are_counted_until_success(s3: str, tmp_path: Path) -> None:
     place = {"endpoint": s3, "region": "us-east-1", "path_style": True}
     with running_cluster(1, prepare=saving(target="s3://vault/nightly", s3=place)) as running:
