@@ -193,7 +193,7 @@ def test_old_primary_retains_unsent_writes_for_review(
     paris.restart(paris.cluster.nodes)
     eventually(lambda: status(paris)["mode"] == "secondary" and status(paris)["whole"], "paris follows")
     assert status(paris)["has_unsent"]
-    shown = paste(blocks("unsent").replace("london", "paris"))
+    shown = paste(blocks("unsent", "unsent-changes").replace("london", "paris"))
     assert "secret/myapp/db" in shown
     assert "only in paris" in shown
     with london.client() as client:
