@@ -71,7 +71,7 @@ metrics.bind: The `host:port` of `/metrics` and `/healthz`, served over HTTPS wi
 telemetry.vault_aliases: Whether the Prometheus format repeats metrics under [Vault's names](../operations/monitoring.md#vaults-metric-names).
 telemetry.usage_interval: How often the leader updates the [usage gauges](../operations/monitoring.md#usage-gauges); 0 disables them.
 seal.quorum_loss_grace: How long the node may be without quorum contact before it [seals itself](../operations/automatic-sealing.md); 1s to 24h.
-seal.on_quorum_return: How the node is unsealed after a quorum loss or a restart. `manual` needs key shares, `peers` asks an unsealed node, and `auto` uses a seal provider.
+seal.on_quorum_return: How the node is unsealed after a quorum loss or a restart. `manual` needs unseal keys, `peers` asks an unsealed node, and `auto` uses a seal provider.
 seal.seal_on_quorum_loss: Whether the node seals itself when it loses the quorum.
 seal.share_with_peers: Whether the node, when unsealed, sends the root key to members that request it. Defaults to true only if `seal.on_quorum_return` is `peers`.
 seal.providers.NAME(transit).token_file: For the [seal provider](../operations/auto-unseal.md) NAME with `type` set to `transit`, a file whose first line is the token.
@@ -128,13 +128,13 @@ default_lease_ttl: The TTL of tokens and leases whose request, role and mount se
 insecure_settings: Whether [insecure settings](../operations/insecure-settings.md) are accepted with a warning (`warn`) or are rejected and not used (`forbid`).
 vault_mode: Whether a cluster that this node initializes starts in [Vault mode](vault-mode.md). It has no effect on an existing cluster.
 plugins: Up to 64 [plugins](../operations/plugins.md) to load, each as `module:attribute`.
-plugin_directory: The folder of [binary plugins](../operations/plugins.md). Without it, none runs.
+plugin_directory: The directory of [binary plugins](../operations/plugins.md). Without it, none runs.
 plugin_user: The user that runs binary plugins, as a name or `UID:GID`. It must differ from the node's user and group.
 plugin_allow_node_user: Run binary plugins as the node's own user, who can read the cluster secret and the seal's credentials. Replaces `plugin_user`.
 plugin_allowed_env: The names of the variables that a catalog entry may set.
 plugin_allow_args: Whether a catalog entry may have arguments.
 plugin_log_output: Copy the output of binary plugins to the node's log. It can contain secrets.
-plugin_tmpdir: The folder for the sockets of binary plugins, at most 50 bytes long. The default is the system's temporary folder.
+plugin_tmpdir: The directory for the sockets of binary plugins, at most 50 bytes long. The default is the system's temporary directory.
 hsm.module: The path of the PKCS#11 library for [HSM keys](../operations/hsm.md).
 hsm.pin: The PIN itself (insecure).
 hsm.pin_file: A file whose first line is the PIN. Set either this or `hsm.pin_env`.
