@@ -119,6 +119,7 @@ deployment:
   readiness: integration/server/test_readiness.py
   attention: integration/core/test_attention_command.py
   diagnose: integration/server/test_diagnose.py
+  production checklist: integration/server/test_production_checklist.py
   fault drills: integration/chaos/test_operator_drill.py::test_rehearsal_follows_runbook
   chaos harness, with the health signals: integration/chaos/test_chaos_smoke.py::test_smoke
   benchmarks: integration/benchmarks/test_benchmarks_run.py

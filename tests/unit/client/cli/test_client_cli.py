@@ -539,6 +539,8 @@ def test_diagnose_delegates_to_server_with_config_and_format(
     monkeypatch.setattr(operator_diagnose, "run_node", lambda arguments, **_: given.append(arguments))
     assert command("operator", "diagnose", "-config=node.yaml", "-format=json").code == 0
     assert given == [["diagnose", "--config", "node.yaml", "--format", "json"]]
+    assert command("operator", "diagnose", "-config=node.yaml", "-production").code == 0
+    assert "--production" in given[1]
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])

@@ -1,0 +1,122 @@
+"""Checks a running cluster against docs/operations/production-checklist.md, with read requests only.
+
+An item fails if the cluster is unprotected against a common loss, or if it could not be checked. It warns if another
+arrangement can be valid. `server/diagnose/production.py` checks the items in a node's own configuration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, Literal, NamedTuple
+
+from holdfast.client.sync import Client
+from holdfast.proto.errors import HoldfastError, NotFound
+
+_SCHEDULES = "sys/storage/raft/snapshot-auto"
+
+
+class Verdict(NamedTuple):
+    """The result of one item. detail: what was observed. remedy: None for a pass."""
+
+    result: Literal["pass", "warn", "fail"]
+    detail: str
+    remedy: str | None = None
+
+
+@dataclass(frozen=True)
+class Cluster:
+    """The input of every check. now_s: Unix time."""
+
+    client: Client
+    now_s: float
+
+    def read(self, path: str) -> dict[str, Any]:
+        """Return a path's data."""
+        return self.client.logical.read(path).data or {}
+
+
+def check_production(cluster: Cluster) -> Iterator[tuple[str, Verdict]]:
+    """Yield each item's name and verdict. A request that fails does not hide the other items."""
+    for name, check in CHECKS.items():
+        try:
+            verdict = check(cluster)
+        except HoldfastError as error:
+            remedy = "correct that error; docs/operations/production-checklist.md#permissions has the token's policy"
+            verdict = Verdict("fail", f"not checked: {error.message}", remedy)
+        yield name, verdict
+
+
+def _check_quorum(cluster: Cluster) -> Verdict:
+    state = cluster.read("sys/storage/raft/autopilot/state")
+    detail = f"voters: {len(state['voters'])}; failures tolerated: {state['failure_tolerance']}"
+    if state["failure_tolerance"] < 1:
+        return Verdict("fail", detail, "run three or five healthy voters; see `holdfast operator raft autopilot state`")
+    return Verdict("pass", detail)
+
+
+def _check_unseal_keys(cluster: Cluster) -> Verdict:
+    status = cluster.client.sys.seal_status()
+    return judge_unseal_keys(status.threshold, status.shares)
+
+
+def judge_unseal_keys(threshold: int, count: int) -> Verdict:
+    """Warn if a single key holder can unseal the cluster, or can prevent that."""
+    detail = f"threshold: {threshold} of {count}"
+    remedy = "holdfast operator rekey -init -key-shares=5 -key-threshold=3"
+    if threshold == 1:
+        return Verdict("warn", f"{detail}, so one key holder can generate a root token", remedy)
+    if threshold == count:
+        return Verdict("warn", f"{detail}, so losing one key makes the others useless", remedy)
+    return Verdict("pass", detail)
+
+
+def _check_seal_provider(cluster: Cluster) -> Verdict:
+    if providers := cluster.read("sys/seal-provider")["providers"]:
+        return Verdict("pass", f"auto-unseal providers: {len(providers)}")
+    detail = "no auto-unseal provider, so a restart of all nodes needs the key holders"
+    return Verdict("warn", detail, "see docs/operations/auto-unseal.md")
+
+
+def _check_login(cluster: Cluster) -> Verdict:
+    if "root" in cluster.read("auth/token/lookup-self")["policies"]:
+        return Verdict("warn", "this is a root token", "log in through an auth method, then revoke the root token")
+    return Verdict("pass", "this is not a root token; other tokens were not checked")
+
+
+def _check_audit(cluster: Cluster) -> Verdict:
+    count = len(cluster.read("sys/audit"))
+    if count == 0:
+        return Verdict("fail", "no audit device, so no request is recorded", "see docs/operations/audit.md")
+    if count == 1:
+        return Verdict("warn", "one audit device, so requests fail if it does", "add one with another destination")
+    return Verdict("pass", f"audit devices: {count}")
+
+
+def _check_backup(cluster: Cluster) -> Verdict:
+    try:
+        names = (cluster.client.logical.list(f"{_SCHEDULES}/config").data or {}).get("keys")
+    except NotFound:
+        names = None
+    if not names:
+        remedy = "set `snapshots` in every node.yaml, unless another job saves snapshots"
+        return Verdict("warn", "the leader has no snapshot schedule", remedy)
+    interval_s = cluster.read(f"{_SCHEDULES}/config/{names[0]}")["interval"]
+    snapshots = cluster.read(f"{_SCHEDULES}/status/{names[0]}")["snapshots"]
+    remedy = "look for scheduled_snapshot_failed in the leader's log"
+    if not snapshots:
+        return Verdict("fail", "the schedule's target has no snapshot", remedy)
+    age_s = max(0, cluster.now_s - snapshots[0]["created"])
+    detail = f"the newest snapshot is {age_s:.0f} s old; the interval is {interval_s} s"
+    return Verdict("fail", detail, remedy) if age_s > 2 * interval_s else Verdict("pass", detail)
+
+
+CHECKS: Mapping[str, Callable[[Cluster], Verdict]] = {
+    "production.quorum": _check_quorum,
+    "production.unseal_keys": _check_unseal_keys,
+    "production.seal_provider": _check_seal_provider,
+    "production.login": _check_login,
+    "production.audit": _check_audit,
+    "production.backup": _check_backup,
+}
+"""The items by name, in report order. The checklist names each one."""
