@@ -1,1 +1,1 @@
-"""Vault mode: the one cluster setting under which Holdfast follows Vault where release 0.3.0 behaved differently."""
+"""Vault mode: the one cluster setting under which Holdfast follows Vault where its own defaults differ."""

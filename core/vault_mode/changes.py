@@ -14,21 +14,11 @@ class Change(NamedTuple):
     on: str
 
 
-CHANGES: Sequence[Change] = (
-    Change(
-        "agent's address",
-        "The `vault` block overrides environment variables, and the default port is 8200.",
-        "Variables override the block, and a URL has its scheme's port. A cluster without the mode keeps its agents.",
-    ),
-    Change(
-        "agent's templates",
-        "`wait` has no effect, and a failed command is only logged.",
-        "`wait` delays changes, and with `exit_on_retry_failure` a failed command stops the agent.",
-    ),
+RIGHTS: Sequence[Change] = (
     Change(
         "sudo",
         "Snapshots, Raft status, `sys/key-status`, `auth/token/create-orphan` and some other paths need `sudo`.",
-        "A path needs `sudo` only if it does in Vault, which adds the entries of the plug-in catalog.",
+        "A path needs `sudo` only if it does in Vault, which adds the entries of the plugin catalog.",
     ),
     Change(
         "create and update",
@@ -46,6 +36,26 @@ CHANGES: Sequence[Change] = (
         "The value may contain `/`, but it still cannot add a wildcard.",
     ),
     Change(
+        "trailing slash",
+        "A read of `secret/data/app/` is a read of `secret/data/app`.",
+        "In KV and the cubbyhole it names a folder: the rule `secret/data/app/*` applies, and the status is 404.",
+    ),
+    Change(
+        "HEAD requests",
+        "They are authorized and served as reads.",
+        "On a path that needs a token, they get status 403, or 405 with a root token.",
+    ),
+    Change(
+        "mounts without a token",
+        "`sys/internal/ui/mounts` needs a token.",
+        "Without a token, it lists the type and description of the mounts with `listing_visibility=unauth`.",
+    ),
+    Change(
+        "cancelling a rekey",
+        "It needs no nonce.",
+        "On Vault's API, it needs the nonce for the first ten minutes.",
+    ),
+    Change(
         "token renewal",
         "It fails if the role's policies have changed, and applies the role's new CIDRs and explicit maximum TTL.",
         "The token keeps all three; for AppRole, JWT, OIDC, Kubernetes, AWS and Azure, other policies do not stop it.",
@@ -56,19 +66,119 @@ CHANGES: Sequence[Change] = (
         "It succeeds until the lease's maximum TTL. To end such leases, revoke them by prefix.",
     ),
     Change(
+        "PKI tidy",
+        "`tidy_expired_issuers` has no effect.",
+        "It deletes expired issuers, so a policy that allows `tidy` or `config/auto-tidy` also allows that.",
+    ),
+    Change(
+        "LDAP libraries",
+        "A name has one segment.",
+        "It may contain `/`, so a policy that allows writing `library/team/*` also allows creating libraries there.",
+    ),
+    Change(
+        "AWS roles written with `arn`",
+        "They issue credentials at both `creds/` and `sts/`.",
+        "A role that is written in this mode issues IAM users only at `creds/`, and assumes roles only at `sts/`.",
+    ),
+    Change(
+        "Kubernetes engine",
+        "Its configuration needs `kubernetes_host` and `service_account_jwt`.",
+        "Without them it uses the node's own pod, whose rights a writer of the configuration can then use.",
+    ),
+    Change(
+        "AWS logins",
+        "Lookups in EC2 and IAM need `access_key` and `secret_key`, and an unreachable STS causes status 503.",
+        "Without a key, the node's default AWS credential chain is used. The status is 400.",
+    ),
+    Change(
+        "Google Cloud and Azure credentials",
+        "The `gcp` engine, `gcp` and `azure` logins and the `gsuite` provider use only configured credentials.",
+        "Without them they use the node's own identity, whose rights a writer of the mount can then use. The node's"
+        " `AZURE_` variables override the configuration of every `azure` auth method, including its tenant.",
+    ),
+    Change(
+        "EC2 identity documents",
+        "Only the certificates in `config/certificate` verify them.",
+        "AWS's public certificates are built in too.",
+    ),
+    Change(
+        "Alias metadata",
+        "An `approle` alias has the role's name, and a `userpass` or `radius` alias has the username.",
+        "An `approle` alias also has the metadata of the last login's secret ID, and the others have none.",
+    ),
+)
+"""What a caller may do, and whose credentials a mount uses."""
+
+DATA: Sequence[Change] = (
+    Change(
+        "KV settings",
+        "A secret's own `max_versions` and `delete_version_after` override the mount's.",
+        "The higher `max_versions` and the shorter `delete_version_after` apply.",
+    ),
+    Change(
+        "KV metadata",
+        "A request to `delete/` or `undelete/` that changes no version stores nothing.",
+        "It sets `last_updated_by`.",
+    ),
+    Change(
         "default TTL",
         "Without a `default_lease_ttl`, a mount's `max_lease_ttl` also lengthens leases and SSH certificates.",
         "The default stays the system's `max_lease_ttl`.",
     ),
     Change(
-        "audit entries",
-        "`error` is a code such as `PERMISSION_DENIED`, a write is an `update`, and all numbers are hashed.",
-        "Entries have Vault's fields, operations and error phrases, with readable token metadata, versions and TTLs.",
+        "renewal without an increment",
+        "The token gets its initial TTL.",
+        "A login token gets its role's current TTL, and any other token the TTL of its last renewal.",
     ),
     Change(
-        "audit devices",
-        "They are listed as `local`, unknown options are rejected, and the default syslog tag is `holdfast`.",
-        "They are listed as written, unknown options are ignored with a warning, and the default tag is `vault`.",
+        "null",
+        "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
+        "It is the zero value, except for most durations: it clears a stored parameter, and an action may reject it."
+        " Such lists begin as `null`.",
+    ),
+    Change(
+        "invalid UTF-8",
+        "A JSON body with such a byte is rejected.",
+        "Each such byte becomes U+FFFD, so a value in Latin-1 loses its accented letters.",
+    ),
+    Change(
+        "quota settings",
+        "A write to `sys/quotas/config` keeps the settings that it omits.",
+        "On Vault's API it resets them; a quota keeps an omitted role, and the path of a mount gets a final `/`.",
+    ),
+    Change(
+        "Omitted role parameters",
+        "A write keeps `role_type`, `bound_claims_type` and `bound_service_account_namespace_selector`, and a `jwt`"
+        " role without a type accepts JWT logins.",
+        "The last two are reset, and `role_type` is `oidc` if the write has `allowed_redirect_uris`.",
+    ),
+    Change(
+        "Omitted configuration parameters",
+        "A write keeps the `aws` engine's `username_template`, the `ldap` engine's `length` and"
+        " `credential_type`, and the retry settings and `root_password_ttl` of `azure`.",
+        "It resets them.",
+    ),
+    Change(
+        "Defaults of auth methods",
+        "A secret ID that never expires has the `expiration_time` null, a `cert` role's `display_name` may be empty,"
+        " `radius` waits 5 seconds, and an unconfigured `jwt` mount returns defaults.",
+        "The time is in the year 1, the name is the role's, `radius` waits 10 seconds, and `jwt` returns 404.",
+    ),
+    Change(
+        "LDAP defaults",
+        "A new configuration has `request_timeout=10`, `tls_max_version=tls13` and empty filters, and an alias has the"
+        " metadata `username`.",
+        "It has `90`, `tls12` and the default filters, and an alias has `name`, `rawUsername` and `effectiveUsername`.",
+    ),
+    Change(
+        "entities, groups and aliases",
+        "An update returns the ID, a name matches only its own letter case, and a group alias can be written twice.",
+        "An update returns 204, a name matches in any letter case, and a group alias is updated only by its ID.",
+    ),
+    Change(
+        "OIDC providers",
+        "A provider without an `issuer` uses the one in `identity/oidc/config`.",
+        "It uses the node's API address. To keep its issuer, write `issuer` to the provider first.",
     ),
     Change(
         "PKI certificates",
@@ -88,17 +198,6 @@ CHANGES: Sequence[Change] = (
         "It resets them, including the name and `usage`. PATCH keeps them.",
     ),
     Change(
-        "PKI tidy",
-        "`tidy_expired_issuers` has no effect.",
-        "It deletes expired issuers, so a policy that allows `tidy` or `config/auto-tidy` also allows that.",
-    ),
-    Change(
-        "PKI responses",
-        "A missing issuer or key has status 404, `issuer/NAME/crl/delta` is DER, and deleting an EAB key returns 204.",
-        "The status is 500, which Terraform needs, the CRL is JSON, and the deletion returns 200. A new root and"
-        " `tidy-status` report Vault's defaults. `generate/existing` rejects `key_bits`.",
-    ),
-    Change(
         "transit",
         "An `hmac` key has 32 bytes by default, an RSA key rejects a `context`, a prehashed input must match"
         " `hash_algorithm`, and a missing certificate chain is exported as empty. Every parameter is validated, and a"
@@ -106,12 +205,37 @@ CHANGES: Sequence[Change] = (
         "`key_size` is required, the `context` is ignored, an ECDSA key signs a digest of any length, and the export"
         " fails. Some unused parameters are not validated, and such a batch is rejected.",
     ),
+    Change("SSH certificates", "An RSA CA signs with SHA-512 by default.", "It signs with SHA-256."),
+    Change(
+        "AWS calls",
+        "The `aws` engine does not retry them.",
+        "It retries them `max_retries` times, except a change to IAM that may have taken effect.",
+    ),
+    Change(
+        "audit entries",
+        "`error` is a code such as `PERMISSION_DENIED`, a write is an `update`, and all numbers are hashed.",
+        "Entries have Vault's fields, operations and error phrases, with readable token metadata, versions and TTLs.",
+    ),
+    Change(
+        "audit devices",
+        "They are listed as `local`, unknown options are rejected, and the default syslog tag is `holdfast`.",
+        "They are listed as written, unknown options are ignored with a warning, and the default tag is `vault`.",
+    ),
+)
+"""What is stored, issued or audited."""
+
+RESPONSES: Sequence[Change] = (
+    Change(
+        "PKI responses",
+        "A missing issuer or key has status 404, `issuer/NAME/crl/delta` is DER, and deleting an EAB key returns 204.",
+        "The status is 500, which Terraform needs, the CRL is JSON, and the deletion returns 200. A new root and"
+        " `tidy-status` report Vault's defaults. `generate/existing` rejects `key_bits`.",
+    ),
     Change(
         "SSH CA",
         "A generated key has no final newline, `public_key` omits the comment, and importing a key returns 204.",
         "The key is returned as it was written or with a newline, and importing it returns it too.",
     ),
-    Change("SSH certificates", "An RSA CA signs with SHA-512 by default.", "It signs with SHA-256."),
     Change(
         "results in sys/",
         "Revoking a prefix, rotating the key and other operations return their result with status 200.",
@@ -134,34 +258,9 @@ CHANGES: Sequence[Change] = (
         "They are null where they are in Vault: in roles, PKI issuers, `options`, SSH lookups and a rekey's status.",
     ),
     Change(
-        "cancelling a rekey",
-        "It needs no nonce.",
-        "On Vault's API, it needs the nonce for the first ten minutes.",
-    ),
-    Change(
-        "mounts without a token",
-        "`sys/internal/ui/mounts` needs a token.",
-        "Without a token, it lists the type and description of the mounts with `listing_visibility=unauth`.",
-    ),
-    Change(
         "empty path segments",
         "A path such as `secret/data//app` is rejected.",
         "It is redirected to `secret/data/app`.",
-    ),
-    Change(
-        "HEAD requests",
-        "They are authorized and served as reads.",
-        "On a path that needs a token, they get status 403, or 405 with a root token.",
-    ),
-    Change(
-        "trailing slash",
-        "A read of `secret/data/app/` is a read of `secret/data/app`.",
-        "In KV and the cubbyhole it names a folder: the rule `secret/data/app/*` applies, and the status is 404.",
-    ),
-    Change(
-        "invalid UTF-8",
-        "A JSON body with such a byte is rejected.",
-        "Each such byte becomes U+FFFD, so a value in Latin-1 loses its accented letters.",
     ),
     Change(
         "warnings about settings",
@@ -169,35 +268,14 @@ CHANGES: Sequence[Change] = (
         "The status is 204. They are in the header `X-Holdfast-Warnings`, and `diagnose` reports insecure settings.",
     ),
     Change(
-        "quota settings",
-        "A write to `sys/quotas/config` keeps the settings that it omits.",
-        "On Vault's API it resets them; a quota keeps an omitted role, and the path of a mount gets a final `/`.",
-    ),
-    Change(
         "reported settings",
         "`tune` and `sys/rotate/config` report the defaults that apply, and fields without a value are null.",
         "They report Vault's defaults, and a field that Vault omits is omitted instead of null.",
     ),
     Change(
-        "renewal without an increment",
-        "The token gets its initial TTL.",
-        "A login token gets its role's current TTL, and any other token the TTL of its last renewal.",
-    ),
-    Change(
         "token responses",
         "Unset fields are null or empty, a renewal reports the remaining uses, and a forbidden token gets 403.",
         "Unset fields are omitted, a renewal reports the initial uses, a forbidden token gets 400, and `tidy` 202.",
-    ),
-    Change(
-        "entities, groups and aliases",
-        "An update returns the ID, a name matches only its own letter case, and a group alias can be written twice.",
-        "An update returns 204, a name matches in any letter case, and a group alias is updated only by its ID.",
-    ),
-    Change(
-        "null",
-        "A parameter that is `null` counts as omitted. A group without members or policies has empty lists.",
-        "It is the zero value, except for most durations: it clears a stored parameter, and an action may reject it."
-        " Such lists begin as `null`.",
     ),
     Change(
         "loggers",
@@ -232,30 +310,9 @@ CHANGES: Sequence[Change] = (
         "It has no such option.",
     ),
     Change(
-        "KV metadata",
-        "A request to `delete/` or `undelete/` that changes no version stores nothing.",
-        "It sets `last_updated_by`.",
-    ),
-    Change(
-        "KV settings",
-        "A secret's own `max_versions` and `delete_version_after` override the mount's.",
-        "The higher `max_versions` and the shorter `delete_version_after` apply.",
-    ),
-    Change(
         "KV version 1",
         "`lease_duration` is 0 unless the secret has a `ttl` key or a default TTL is set.",
         "It is 32 days then, so clients that poll by this value see a change that much later.",
-    ),
-    Change(
-        "Alias metadata",
-        "An `approle` alias has the role's name, and a `userpass` or `radius` alias has the username.",
-        "An `approle` alias also has the metadata of the last login's secret ID, and the others have none.",
-    ),
-    Change(
-        "Defaults of auth methods",
-        "A secret ID that never expires has the `expiration_time` null, a `cert` role's `display_name` may be empty,"
-        " `radius` waits 5 seconds, and an unconfigured `jwt` mount returns defaults.",
-        "The time is in the year 1, the name is the role's, `radius` waits 10 seconds, and `jwt` returns 404.",
     ),
     Change(
         "Kubernetes API server",
@@ -263,68 +320,26 @@ CHANGES: Sequence[Change] = (
         "It returns 403.",
     ),
     Change(
-        "Omitted role parameters",
-        "A write keeps `role_type`, `bound_claims_type` and `bound_service_account_namespace_selector`, and a `jwt`"
-        " role without a type accepts JWT logins.",
-        "The last two are reset, and `role_type` is `oidc` if the write has `allowed_redirect_uris`.",
-    ),
-    Change(
-        "LDAP defaults",
-        "A new configuration has `request_timeout=10`, `tls_max_version=tls13` and empty filters, and an alias has the"
-        " metadata `username`.",
-        "It has `90`, `tls12` and the default filters, and an alias has `name`, `rawUsername` and `effectiveUsername`.",
-    ),
-    Change(
-        "LDAP libraries",
-        "A name has one segment.",
-        "It may contain `/`, so a policy that allows writing `library/team/*` also allows creating libraries there.",
-    ),
-    Change(
-        "Omitted configuration parameters",
-        "A write keeps the `aws` engine's `username_template`, the `ldap` engine's `length` and"
-        " `credential_type`, and the retry settings and `root_password_ttl` of `azure`.",
-        "It resets them.",
-    ),
-    Change(
-        "AWS calls",
-        "The `aws` engine does not retry them.",
-        "It retries them `max_retries` times, except a change to IAM that may have taken effect.",
-    ),
-    Change(
         "Responses of cloud and directory plug-ins",
         "An unwritten `gcp` or `ldap` login configuration or `github` mapping returns 404, a write of a `gcp` login"
         " role 204, and a write to a missing roleset 400. The `gcp` engine's `service_account_email` is its key's.",
         "The statuses are 200, 200 and 405. `service_account_email` is returned as written.",
     ),
+)
+"""Statuses and response formats."""
+
+AGENT: Sequence[Change] = (
     Change(
-        "AWS roles written with `arn`",
-        "They issue credentials at both `creds/` and `sts/`.",
-        "A role that is written in this mode issues IAM users only at `creds/`, and assumes roles only at `sts/`.",
+        "agent's address",
+        "The `vault` block overrides environment variables, and the default port is 8200.",
+        "Variables override the block, and a URL has its scheme's port. A cluster without the mode keeps its agents.",
     ),
     Change(
-        "OIDC providers",
-        "A provider without an `issuer` uses the one in `identity/oidc/config`.",
-        "It uses the node's API address. To keep its issuer, write `issuer` to the provider first.",
-    ),
-    Change(
-        "Kubernetes engine",
-        "Its configuration needs `kubernetes_host` and `service_account_jwt`.",
-        "Without them it uses the node's own pod, whose rights a writer of the configuration can then use.",
-    ),
-    Change(
-        "AWS logins",
-        "Lookups in EC2 and IAM need `access_key` and `secret_key`, and an unreachable STS causes status 503.",
-        "Without a key, the node's default AWS credential chain is used. The status is 400.",
-    ),
-    Change(
-        "Google Cloud and Azure credentials",
-        "The `gcp` engine, `gcp` and `azure` logins and the `gsuite` provider use only configured credentials.",
-        "Without them they use the node's own identity, whose rights a writer of the mount can then use. The node's"
-        " `AZURE_` variables override the configuration of every `azure` auth method, including its tenant.",
-    ),
-    Change(
-        "EC2 identity documents",
-        "Only the certificates in `config/certificate` verify them.",
-        "AWS's public certificates are built in too.",
+        "agent's templates",
+        "`wait` has no effect, and a failed command is only logged.",
+        "`wait` delays changes, and with `exit_on_retry_failure` a failed command stops the agent.",
     ),
 )
+"""How `holdfast agent` reads its configuration."""
+
+CHANGES: Sequence[Change] = (*RIGHTS, *DATA, *RESPONSES, *AGENT)

@@ -24,7 +24,7 @@ from holdfast.core.vault_mode.state import Setting, read_setting, store_vault_mo
 from holdfast.proto.errors import PermissionDenied
 from holdfast.storage.transaction import Transaction
 
-_HELP = "Vault mode, in which Holdfast follows Vault where release 0.3.0 behaved differently."
+_HELP = "Vault mode, in which Holdfast follows Vault where its own defaults differ."
 _POLICY_SUBJECTS = ("lists", "templates")
 _FIELDS = {
     "enabled": Boolean("Whether Vault mode is on.", required=True),

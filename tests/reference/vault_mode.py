@@ -3,13 +3,21 @@
 from collections.abc import Iterator
 
 from holdfast.core.mounts.vault_rights import VAULT_RIGHTS, Rights
-from holdfast.core.vault_mode.changes import CHANGES
+from holdfast.core.vault_mode.changes import AGENT, DATA, RESPONSES, RIGHTS
 from reference.markdown import page, table
 
 INTRODUCTION = """\
-Vault mode is one setting of the cluster. With it, Holdfast follows Vault 1.21 where release 0.3.0 documented another
-behaviour or granted other rights. Turn it on if your applications were written for Vault.
+Vault mode is a cluster setting. With it, Holdfast follows Vault 1.21 where its own defaults differ. Holdfast's security
+restrictions hold in both modes.
 
+| your situation | choice |
+|---|---|
+| you use policies, applications, Terraform or audit log parsers that were written for Vault | turn it on |
+| you imported a Vault or OpenBao snapshot | it is on; keep it on |
+| you use only Holdfast's own clients, or the AWS and Azure SDKs | either works |
+| the cluster is already in use without it | preview first: it changes [rights](#rights) and [data](#data) |
+
+## Turn it on
 ```sh
 holdfast operator vault-mode status
 holdfast operator vault-mode enable -dry-run    # what would change
@@ -21,12 +29,18 @@ says so in a note and in `allowed_in_vault_mode`.
 
 It is off unless you choose it. A snapshot import turns it on. So do `vault_mode: true` in node.yaml, which
 `holdfastd config convert` writes, and `-dev-vault-mode`; both apply only when a new cluster is initialized. Secondaries
-follow their primary. Holdfast's security restrictions hold in both modes. Responses and statuses change only on Vault's
-HTTP API; rights and the audit log change for every protocol.
+follow their primary.
 
 An import from OpenBao also sets `strict_rules`: the rows "lists" and "templates" then stay off, as in OpenBao. To
 change that, run `holdfast write sys/config/vault-mode enabled=true strict_rules=false`.
 Add `dry_run=true` for a preview."""
+
+SECTIONS = {
+    "## Rights\nWhat a caller may do, and whose credentials a mount uses. Rights change for every protocol.": RIGHTS,
+    "## Data\nWhat is stored, issued or audited. The audit log changes for every protocol.": DATA,
+    "## Responses\nStatuses and response formats change only on Vault's HTTP API.": RESPONSES,
+    "## Agent\nHow the [agent](agent.md) reads its configuration.": AGENT,
+}
 
 CAPABILITIES = """\
 ## Capabilities
@@ -36,9 +50,11 @@ with it on; `+` stands for a name. The preview [names the affected policies](../
 
 def pages() -> dict[str, str]:
     """Return the page, by file name."""
-    changes = table(["subject", "off", "on"], map(list, CHANGES))
+    sections = []
+    for heading, changes in SECTIONS.items():
+        sections += [heading, table(["subject", "off", "on"], map(list, changes))]
     rights = table(["mount", "in Vault mode", "paths"], _rights())
-    return {"vault-mode.md": page("Vault mode", INTRODUCTION, changes, CAPABILITIES, rights)}
+    return {"vault-mode.md": page("Vault mode", INTRODUCTION, *sections, CAPABILITIES, rights)}
 
 
 def _rights() -> Iterator[list[str]]:

@@ -1,4 +1,4 @@
-"""`holdfast operator vault-mode`: whether the cluster follows Vault where release 0.3.0 behaved differently."""
+"""`holdfast operator vault-mode`: whether the cluster follows Vault where its own defaults differ."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The setting under which Holdfast follows Vault where release 0.3.0 behaved differently."""
+"""The setting under which Holdfast follows Vault where its own defaults differ."""
 
 import pytest
 from support.core_node import CoreNode
