@@ -12,14 +12,14 @@ from holdfast.client.cli.output import pairs, table
 
 _BINARY_KINDS = ("secret", "auth", "database")
 _KINDS = (*_BINARY_KINDS, "audit")
-_version_option = click.option("--version", default="", help="The plug-in's semantic version, such as v1.2.3.")
+_version_option = click.option("--version", default="", help="The plugin's semantic version, such as v1.2.3.")
 
 
 @click.group("plugin", cls=Group, context_settings=SETTINGS)
 def plugin() -> None:
-    """List, register and reload plug-ins.
+    """List, register and reload plugins.
 
-    Binary plug-ins are files in the nodes' `plugin_directory`. Python plug-ins are listed in node.yaml.
+    Binary plugins are files in the nodes' `plugin_directory`. Python plugins are listed in node.yaml.
 
     \b
     Examples:
@@ -30,10 +30,10 @@ def plugin() -> None:
 
 @plugin.command("list", cls=Command, context_settings=SETTINGS)
 @click.argument("kind", required=False, type=click.Choice(_KINDS))
-@click.option("--detailed", is_flag=True, help="Also show where each plug-in was loaded from.")
+@click.option("--detailed", is_flag=True, help="Also show where each plugin was loaded from.")
 @pass_app
 def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
-    """List the plug-ins of the responding node.
+    """List the plugins of the responding node.
 
     \b
     Examples:
@@ -62,7 +62,7 @@ def list_(app: App, kind: str | None, detailed: bool) -> None:  # noqa: FBT001
 @field_option
 @pass_app
 def info(app: App, kind: str, name: str, version: str, field: str) -> None:
-    """Show a plug-in's details.
+    """Show a plugin's details.
 
     \b
     Example:
@@ -88,7 +88,7 @@ def info(app: App, kind: str, name: str, version: str, field: str) -> None:
 def register(
     app: App, kind: str, name: str, sha256: str, command: str, args: tuple[str, ...], env: tuple[str, ...], version: str
 ) -> None:
-    """Register a binary plug-in. Install its file in `plugin_directory` on every node first.
+    """Register a binary plugin. Install its file in `plugin_directory` on every node first.
 
     \b
     Example:
@@ -106,7 +106,7 @@ def register(
 @_version_option
 @pass_app
 def deregister(app: App, kind: str, name: str, version: str) -> None:
-    """Remove a binary plug-in from the catalog. Its mounts keep their data, and fail once their processes end.
+    """Remove a binary plugin from the catalog. Its mounts keep their data, and fail once their processes end.
 
     \b
     Example:
@@ -117,13 +117,13 @@ def deregister(app: App, kind: str, name: str, version: str) -> None:
 
 
 @plugin.command(cls=Command, context_settings=SETTINGS)
-@click.option("--plugin", "name", default="", metavar="NAME", help="Reload all mounts of this plug-in.")
-@click.option("--type", "kind", type=click.Choice(_BINARY_KINDS), help="The type of the plug-in that -plugin names.")
+@click.option("--plugin", "name", default="", metavar="NAME", help="Reload all mounts of this plugin.")
+@click.option("--type", "kind", type=click.Choice(_BINARY_KINDS), help="The type of the plugin that -plugin names.")
 @click.option("--mounts", multiple=True, metavar="PATHS", help="Reload these comma-separated mounts.")
 @click.option("--scope", type=click.Choice(["global"]), help="Also reload on performance secondaries.")
 @pass_app
 def reload(app: App, name: str, kind: str | None, mounts: tuple[str, ...], scope: str | None) -> None:
-    """Restart binary plug-ins from their current catalog entries.
+    """Restart binary plugins from their current catalog entries.
 
     \b
     Examples:

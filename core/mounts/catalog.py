@@ -31,9 +31,9 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
-_KIND = {"kind": "Plug-in type: secret, auth, database or audit."}
-_NAME = {**_KIND, "name": "Name of the plug-in, as used to enable it."}
-_VERSION = {"version": Text("Semantic version of the plug-in, such as v1.2.3.")}
+_KIND = {"kind": "Plugin type: secret, auth, database or audit."}
+_NAME = {**_KIND, "name": "Name of the plugin, as used to enable it."}
+_VERSION = {"version": Text("Semantic version of the plugin, such as v1.2.3.")}
 _REGISTER = {
     "command": Text("Name of the file in the plugin directory."),
     "sha256": Text("SHA-256 of the file, in hexadecimal."),
@@ -47,9 +47,9 @@ _REGISTER = {
         "Variables as NAME=VALUE. Each name must be in plugin_allowed_env in the node's configuration.",
         value_format=Format.LINES,
     ),
-    "oci_image": Text("Must be empty, because plug-ins do not run in containers."),
-    "runtime": Text("Must be empty, because plug-ins do not run in containers."),
-    "download": Boolean("Must be false, because nodes do not download plug-ins."),
+    "oci_image": Text("Must be empty, because plugins do not run in containers."),
+    "runtime": Text("Must be empty, because plugins do not run in containers."),
+    "download": Boolean("Must be false, because nodes do not download plugins."),
     **_VERSION,
 }
 
@@ -68,7 +68,7 @@ class CatalogEngine:
     """Serves `sys/plugins/catalog`."""
 
     type = "catalog"
-    help = "The plug-in catalog."
+    help = "The plugin catalog."
     sole_routes = ("", "{kind}", "{kind}/{name}")
 
     def __init__(self, entries: Sequence[dict[str, Any]], settings: Settings | None = None) -> None:
@@ -76,22 +76,22 @@ class CatalogEngine:
         self._settings = settings
 
     def paths(self) -> Sequence[PathSpec]:
-        names = OperationSpec(self._names, "List the names of the plug-ins of one type.")
+        names = OperationSpec(self._names, "List the names of the plugins of one type.")
         plugin = {
-            Operation.READ: OperationSpec(self._read, "Read a plug-in's entry.", _VERSION),
-            Operation.UPDATE: OperationSpec(self._register, "Register a binary plug-in. Requires sudo.", _REGISTER),
-            Operation.DELETE: OperationSpec(_deregister, "Deregister a binary plug-in. Requires sudo.", _VERSION),
+            Operation.READ: OperationSpec(self._read, "Read a plugin's entry.", _VERSION),
+            Operation.UPDATE: OperationSpec(self._register, "Register a binary plugin. Requires sudo.", _REGISTER),
+            Operation.DELETE: OperationSpec(_deregister, "Deregister a binary plugin. Requires sudo.", _VERSION),
         }
         return (
-            PathSpec("", {Operation.READ: OperationSpec(self._list_all, "List all plug-ins.")}, self.help, tree=True),
+            PathSpec("", {Operation.READ: OperationSpec(self._list_all, "List all plugins.")}, self.help, tree=True),
             PathSpec(
                 "{kind}",
                 {Operation.READ: names, Operation.LIST: names},
-                "The plug-ins of one type.",
+                "The plugins of one type.",
                 captures=_KIND,
                 tree=True,
             ),
-            PathSpec("{kind}/{name}", plugin, "A plug-in in the catalog.", captures=_NAME, tree=True),
+            PathSpec("{kind}/{name}", plugin, "A plugin in the catalog.", captures=_NAME, tree=True),
         )
 
     def import_mount(self) -> SystemMount:
@@ -198,9 +198,9 @@ async def _deregister(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def _pins_mount() -> SystemMount:
-    about = "The version that all mounts of a plug-in run after their next reload."
+    about = "The version that all mounts of a plugin run after their next reload."
     pin = {
-        Operation.READ: OperationSpec(_read_pin, "Read a plug-in's pinned version."),
+        Operation.READ: OperationSpec(_read_pin, "Read a plugin's pinned version."),
         Operation.UPDATE: OperationSpec(_write_pin, "Pin a registered version.", _VERSION),
         Operation.DELETE: OperationSpec(_delete_pin, "Remove a pin."),
     }

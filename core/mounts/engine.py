@@ -103,7 +103,7 @@ class _MountOptions(Options):
         return NullMap() if value == "" else super().read(value, name)
 
 
-_PLUGIN_VERSION = {"plugin_version": Text("Version of the binary plug-in in the catalog. Built-in types ignore it.")}
+_PLUGIN_VERSION = {"plugin_version": Text("Version of the binary plugin in the catalog. Built-in types ignore it.")}
 _WRITE: Mapping[str, Field] = {
     "type": Text("Type of the secrets engine or auth method to enable. Defaults to the mount path."),
     "description": Text("Human-readable description of the mount.", bytes_max=DESCRIPTION_BYTES_MAX, default=None),

@@ -20,21 +20,21 @@ from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
-_HELP = "Restarts binary plug-ins from the catalog. To load new Python plug-in code, restart the nodes."
+_HELP = "Restarts binary plugins from the catalog. To load new Python plugin code, restart the nodes."
 _SCOPE = {"scope": Text('"global" also reloads on performance secondaries.', choices=("global",))}
 _BACKEND = {
     "plugin": Text("Type of the mounts to reload."),
     "mounts": Texts("Paths of the mounts to reload."),
     **_SCOPE,
 }
-_CAPTURES = {"kind": "Plug-in type: secret, auth, database or unknown.", "name": "Name of the plug-in."}
+_CAPTURES = {"kind": "Plugin type: secret, auth, database or unknown.", "name": "Name of the plugin."}
 _RESTART = "settings apply without a reload, and plug-in code is loaded only at startup: restart the nodes to update it"
 
 
 def reload_mount() -> SystemMount:
     """Return the system mount, which every namespace has."""
     by_mounts = OperationSpec(_reload_mounts, "Reload mounts by path or type.", _BACKEND)
-    by_name = OperationSpec(_reload_plugin, "Reload the mounts of a plug-in.", _SCOPE)
+    by_name = OperationSpec(_reload_plugin, "Reload the mounts of a plugin.", _SCOPE)
     specs = (
         PathSpec("backend", {Operation.UPDATE: by_mounts}, _HELP, tree=True),
         PathSpec("{kind}/{name}", {Operation.UPDATE: by_name}, _HELP, captures=_CAPTURES, tree=True),

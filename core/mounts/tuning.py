@@ -96,12 +96,12 @@ CONFIG: Mapping[str, Field] = {
         members=_LOCKOUT,
     ),
     "passthrough_request_headers": Texts(
-        "Request headers that a binary plug-in receives. Built-in engines receive the headers that they need.",
+        "Request headers that a binary plugin receives. Built-in engines receive the headers that they need.",
         count_max=KEYS_MAX,
         default=None,
     ),
     "allowed_response_headers": Texts(
-        "Headers that a binary plug-in may set on a raw HTTP response.", count_max=KEYS_MAX, default=None
+        "Headers that a binary plugin may set on a raw HTTP response.", count_max=KEYS_MAX, default=None
     ),
     "allowed_managed_keys": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
     "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),

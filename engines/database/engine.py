@@ -115,7 +115,7 @@ _CONFIG: Mapping[str, Field] = {
         default=None,
         refers_to=Reference("database plugin", "/sys/plugins/catalog/database", built_in=(*DRIVERS, *USER_DRIVERS)),
     ),
-    "plugin_version": Text("The version of a binary plug-in in the catalog.", default=None),
+    "plugin_version": Text("The version of a binary plugin in the catalog.", default=None),
     "connection_url": Text(
         "The connection URL, with the placeholders {{username}} and {{password}}.", bytes_max=4096, default=None
     ),
@@ -188,7 +188,7 @@ _CONFIG: Mapping[str, Field] = {
     "use_private_ip": Boolean(no_effect("it applies only to cloud IAM authentication")),
     **DRIVER_PARAMETERS,
     "other_details": OtherParameters(
-        "The parameters of a binary plug-in, which the HTTP API and `holdfast write` also accept at the top level."
+        "The parameters of a binary plugin, which the HTTP API and `holdfast write` also accept at the top level."
         " Built-in drivers ignore them. A read omits those that look like credentials."
     ),
     **parameters(Config),
