@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from contextlib import suppress
 
 from cryptography.hazmat.primitives import serialization
 
@@ -91,13 +92,17 @@ async def _add_keys(area: Area, index: Index, present: dict[bytes, Data]) -> Non
 
 
 async def _add_issuers(area: Area, issuers: dict[str, Issuer], present: dict[bytes, Data]) -> None:
-    for issuer_id, issuer in issuers.items():
+    for issuer_id, issuer in sorted(issuers.items(), key=lambda item: bool(item[1].revoked)):
         with area.carrying(_ISSUERS.name, issuer_id):
             if issuer.certificate in present:
                 area.run.identifiers[issuer_id] = present[issuer.certificate]["issuer_id"]
                 continue
             area.changed("create", _ISSUERS.name, f"issuer/{issuer_id}")
             pem = ssl.DER_cert_to_PEM_cert(issuer.certificate)
+            if issuer.revoked:
+                # Vault's OCSP responder learns of the revocation only if the certificate is not an issuer yet.
+                with suppress(Rejected):  # its parent is in another mount
+                    await area.write("revoke", {"certificate": pem})
             imported = await area.write("issuers/import/cert", {"pem_bundle": pem})
             area.run.identifiers[issuer_id] = (imported.get("imported_issuers") or [issuer_id])[0]
 

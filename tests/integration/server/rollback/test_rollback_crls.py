@@ -116,4 +116,4 @@ def test_rollback_publishes_revoked_intermediates_and_the_crl_of_a_reissued_root
         vault.start(vault_command())
         report = saved.run(vault)
         assert {crl: listed(vault, *crl) for crl in expected} == expected
-        assert not report.is_incomplete, report
+        assert not report.is_incomplete, "\n".join(map(str, report.findings))
