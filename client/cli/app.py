@@ -211,6 +211,8 @@ class App:
     def data(self, arguments: tuple[str, ...], file_format: str | None = None) -> ParsedData:
         """Parse data arguments, and warn about secrets that are visible on the command line."""
         parsed = parse_data(arguments, read_input=InputReader().read, file_format=file_format)
+        for note in parsed.notes:
+            self.caution(note)
         if parsed.marked:
             self.caution(
                 f"the value of {', '.join(parsed.marked)} begins with a byte-order mark, which Notepad and"

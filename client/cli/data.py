@@ -27,11 +27,13 @@ class ParsedData:
 
     exposed: keys that look secret and whose values were on the command line.
     marked: keys whose values begin with a byte-order mark. The mark is preserved, like all file content.
+    notes: how values in files were interpreted, such as which keys had references.
     """
 
     fields: dict[str, Any] = field(repr=False)
     exposed: tuple[str, ...] = ()
     marked: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
 
 
 def parse_data(
@@ -46,13 +48,15 @@ def parse_data(
     fields: dict[str, Any] = {}
     exposed: list[str] = []
     marked: list[str] = []
+    notes: list[str] = []
     repeated: dict[str, list[str]] = {}
     for argument in arguments:
         if argument == "-":
-            _merge(fields, parse_file(read_input(""), file_format or "json", "standard input"))
+            _merge(fields, parse_file(read_input(""), file_format or "json", "standard input", notes.append))
         elif argument.startswith("@"):
             name = argument[1:]
-            _merge(fields, parse_file(_read_file(name, decode_document), file_format or format_of(name), name))
+            text = _read_file(name, decode_document)
+            _merge(fields, parse_file(text, file_format or format_of(name), name, notes.append))
         else:
             key, equals, value = argument.partition("=")
             if not equals or not key:
@@ -64,7 +68,7 @@ def parse_data(
                 marked.append(key)
             repeated.setdefault(key, []).append(text)
     _merge(fields, {key: texts if len(texts) > 1 else texts[0] for key, texts in repeated.items()})
-    return ParsedData(fields, tuple(dict.fromkeys(exposed)), tuple(marked))
+    return ParsedData(fields, tuple(dict.fromkeys(exposed)), tuple(marked), tuple(notes))
 
 
 def named_values(arguments: Sequence[str], written: str, *, field: str) -> dict[str, str]:

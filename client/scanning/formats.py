@@ -110,7 +110,7 @@ def read_dotenv(text: str) -> Iterator[Setting]:
             elif quote == '"':
                 value = re.sub(r"\\(.)", lambda escape: _DOTENV_ESCAPES[escape[1]], value)
         if quote != "'" and re.search(r"\$[\w{($]", value):
-            ambiguity = f"{_EXPANSION}; put it in single quotes"
+            ambiguity = f"{_EXPANSION}; write the final value out, and put it in single quotes"
         yield Setting(match["name"], value, start, end, ambiguity=ambiguity)
 
 

@@ -38,6 +38,7 @@ _FILES = {
     "vault-client-rust": [_VENV / "rust/debug/vault-client-rust"],  # built by `make test-exhaustive`
     "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-aws": [_VENV / "terraform-aws/plugins"],  # installed by `make test-exhaustive`
+    "docker-compose": [_VENV / "compose/bin/docker-compose"],  # installed by `make test-exhaustive`
     "terraform-provider-vault": [_VENV / "terraform/plugins"],
 }
 """Prerequisites that are not found by a search of PATH, with their possible locations."""

@@ -8,6 +8,10 @@ import { applyEdit } from "../../ui/src/screens/secrets/text";
 
 const functions = {
   read: (hex, format) => parseFile(decodeFile(Buffer.from(hex, "hex")), format),
+  readDotenv: (text) => {
+    const notes = [];
+    return [parseFile(text, "env", (note) => notes.push(note.toLowerCase())), notes];
+  },
   formatFile,
   shellOnlyKeys,
   formatOfName,

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import yaml
 from dotenv import dotenv_values
+from support.dotenv_files import random_file
 from support.prerequisites import require
 
 from holdfast.client.cli.data_files import FORMATS, format_file, format_of, parse_file
@@ -113,33 +114,25 @@ def source_in_bash(texts: Sequence[str], folder: Path) -> list[dict[str, str] | 
     return [None if errors or "unset" in (a, b) else {"A": a, "B": b} for errors, a, b in rows]
 
 
-def test_dotenv_import_matches_bash_or_names_the_line(run_ui: RunUi, rng: Random, tmp_path: Path) -> None:
-    def assignment(name: str) -> str:
-        before, quote = rng.choice(["", "", "  ", "\n# it's a note\n"]), rng.choice(["", "'", '"'])
-        after = rng.choice(["", "", " ", " # it's a note", "\t#"])
-        return f"{before}{name}={quote}{random_text(rng, PIECES)}{quote}{after}\n"
-
-    texts = [assignment("A") + assignment("B") for _ in range(CASES * 5)]
-    accepted = {}
-    for text, (cli, ui) in zip(texts, read_both(run_ui, [save(rng, text) for text in texts], "env"), strict=True):
+def test_dotenv_import_gives_the_same_values_notes_and_errors(run_ui: RunUi, rng: Random) -> None:
+    texts = [*(random_file(rng) for _ in range(CASES * 5)), "A=é\n" + "A=${A}${A}\n" * 22]
+    for text, ui in zip(texts, run_ui("readDotenv", [(text,) for text in texts]), strict=True):
+        notes: list[str] = []
+        cli = attempt(parse_file, text, "env", "file", notes.append)
         if isinstance(cli, Rejected):
             assert isinstance(ui, Rejected), repr(text)
-            assert re.findall(r"line (\d+):", cli.message) == [re.findall(r"\d+", ui.message)[0]], repr(text)
-            assert "q7" not in cli.message + ui.message
+            assert cli.message.lower() == f"file, {ui.message.lower()}", repr(text)
+            assert "q7" not in cli.message
         else:
-            assert cli == ui, repr(text)
-            if cli.keys() == {"A", "B"}:
-                accepted[text] = cli
-    compared = 0
-    for (text, data), by_bash in zip(accepted.items(), source_in_bash(list(accepted), tmp_path), strict=True):
-        # Libraries decide what is no plain assignment: unquoted spaces, and \n in double quotes.
-        if by_bash is None or re.search(r'(?s)=".*\\n|=[^\n]*[ \t]\w+=', text):
-            if not re.search(r"'(\\.|\"'\")'|=[ \t]+#|\xa0#|\$\{", text):
-                assert data == dotenv_values(stream=io.StringIO(text)), repr(text)
-        else:
-            assert data == by_bash, repr(text)
-            compared += 1
-    assert compared > CASES
+            assert [cli, [note.removeprefix("file: ").lower() for note in notes]] == ui, repr(text)
+
+
+def test_dotenv_import_is_independent_of_encoding_and_line_endings(run_ui: RunUi, rng: Random) -> None:
+    results = {text: attempt(parse_file, text, "env", "file") for text in (random_file(rng) for _ in range(CASES))}
+    accepted = {text: data for text, data in results.items() if not isinstance(data, Rejected)}
+    files = [save(rng, text) for text in accepted]
+    assert len(files) > CASES / 4
+    assert read_both(run_ui, files, "env") == [(data, data) for data in accepted.values()]
 
 
 def test_dotenv_export_is_safe_to_source_and_round_trips(run_ui: RunUi, rng: Random, tmp_path: Path) -> None:
@@ -244,7 +237,10 @@ def test_ambiguous_scalars_keep_their_text(run_ui: RunUi) -> None:
 @pytest.mark.parametrize(
     ("file_format", "causes"),
     [
-        ("env", {b"A=q7\nA=q7": "line 2: duplicate key", b"A=1\nq7": "line 2: expected NAME", b"#": "no NAME=VALUE"}),
+        (
+            "env",
+            {b"A=1\nB=${q7}": "line 2: .*no earlier line", b"A=1\nq7": "line 2: expected NAME", b"#": "no NAME=VALUE"},
+        ),
         ("env", {b"A=q7\xe4": "Windows-1252", "A=q7".encode("utf-32"): "UTF-32", b"A='q7\r'\n": "carriage return"}),
         ("json", {b'{"a":1,\n"\\u0061":1}': "line 2: duplicate key", b'{"a":1,\n"a":2}': "line 2: duplicate key"}),
         ("json", {b'{"a":"q7",}': "trailing comma", b'{"a":NaN}': "not valid JSON", b'["q7"]': "JSON object"}),

@@ -54,6 +54,15 @@ def advance_clock(ui: Ui, minutes: float) -> None:
 
 
 @pytest.mark.exhaustive
+def test_import_preview_names_expanded_references(ui: Ui, api: Api) -> None:
+    put(api, "expanded", name="old")
+    page = ui.open("/secrets/edit/expanded?view=edit")
+    ui.click("Import .env")
+    page.get_by_label("Text to import").fill("HOST=db\nURL=postgres://${HOST}/app")
+    ui.expect_text("References were expanded from this file, not from the environment, in URL.")
+    expect(rows(ui)).to_contain_text(["URLadded"])
+
+
 def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_path: Path) -> None:
     put(api, "imported", name="old", stale="x")
     (tmp_path / "app.yml").write_text('name: no\r\nvalue: "it\'s $5\\e[0m "\r\nzip: 007\r\n', encoding="utf-16")

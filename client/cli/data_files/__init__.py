@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import PurePath
 from typing import Any
 
@@ -30,8 +30,13 @@ def format_of(name: str) -> str:
     return "env" if re.search(r"(^|\.)env(rc)?($|[._-])", base) and not base.endswith(".json") else "json"
 
 
-def parse_file(text: str, file_format: str, source: str) -> dict[str, Any]:
-    """Return the data in a file. A JSON object is accepted as any format. Raises LocalError, which names `source`."""
+def parse_file(
+    text: str, file_format: str, source: str, note: Callable[[str], None] = lambda _sentence: None
+) -> dict[str, Any]:
+    """Return the data in a file. A JSON object is accepted as any format. Raises LocalError, which names `source`.
+
+    note: receives a sentence for each kind of value that the user should check.
+    """
     text = without_mark(text).replace("\r\n" if "\n" in text else "\r", "\n")
     if fenced := _CODE_FENCE.fullmatch(text):
         text = fenced[1] + fenced[2]  # lines keep their numbers
@@ -52,9 +57,9 @@ def parse_file(text: str, file_format: str, source: str) -> dict[str, Any]:
         return parse_yaml(text, source)
     if file_format == "json" or text.lstrip().startswith("{"):
         return parse_json(text, source)
-    from holdfast.client.cli.data_files.dotenv import parse_dotenv
+    from holdfast.client.cli.data_files.dotenv_parser import parse_dotenv
 
-    return parse_dotenv(text, source)
+    return parse_dotenv(text, source, note)
 
 
 def format_file(data: Mapping[str, Any], file_format: str) -> str:

@@ -29,9 +29,10 @@ export function ImportDialog({ current, source, onSource, onImport, onClose }: I
   const { text, format } = source;
   const [replace, setReplace] = useState(false);
   const [fileError, setFileError] = useState("");
-  const { data, error } = useMemo((): { data?: JsonObject; error?: string } => {
+  const { data, notes, error } = useMemo((): { data?: JsonObject; notes?: string[]; error?: string } => {
     try {
-      return text ? { data: parseFile(text, format) } : {};
+      const sentences: string[] = [];
+      return text ? { data: parseFile(text, format, (sentence) => sentences.push(sentence)), notes: sentences } : {};
     } catch (failure) {
       return { error: messageOf(failure) };
     }
@@ -86,6 +87,7 @@ export function ImportDialog({ current, source, onSource, onImport, onClose }: I
         />
         <Checkbox label="Remove the keys that the import lacks" value={replace} onChange={setReplace} />
         {problem && <Alert tone="danger">{problem}</Alert>}
+        {!problem && notes?.map((note) => <Alert key={note}>{note}</Alert>)}
         {!problem && data && result && (
           <Card flush title={`${formatCount(Object.keys(data).length, "key")} read`}>
             <Diff differences={compare(current, result)} older="In the draft" newer="After the import" />

@@ -3,7 +3,8 @@
  * The CLI has the same rules in client/cli/data_files/, and a test compares the two on generated files.
  */
 import { type JsonObject, stringifyJson } from "../../../lib/json";
-import { formatDotenv, parseDotenv } from "./dotenv";
+import { formatDotenv } from "./dotenv";
+import { parseDotenv } from "./dotenvParser";
 import { parseObject } from "./json";
 import { formatYaml, parseYaml } from "./yaml";
 
@@ -36,8 +37,8 @@ export function decodeFile(bytes: Uint8Array): string {
   }
 }
 
-/** Return the data in a file. A JSON object is accepted as any format. */
-export function parseFile(content: string, format: Format): JsonObject {
+/** Return the data in a file. A JSON object is accepted as any format. `note` receives what to check. */
+export function parseFile(content: string, format: Format, note: (sentence: string) => void = () => {}): JsonObject {
   const text = content
     .replace(/^\ufeff/, "")
     .replaceAll(content.includes("\n") ? "\r\n" : "\r", "\n")
@@ -49,7 +50,7 @@ export function parseFile(content: string, format: Format): JsonObject {
       `This is not valid JSON, but looks like a ${assignment[1] ? ".env" : "YAML"} file. Select that format.`,
     );
   }
-  if (format !== "yaml") return format === "json" || /^\s*\{/.test(text) ? parseObject(text) : parseDotenv(text);
+  if (format !== "yaml") return format === "json" || /^\s*\{/.test(text) ? parseObject(text) : parseDotenv(text, note);
   try {
     return parseObject(text);
   } catch {
