@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate random-migrations simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate random-migrations simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -63,8 +63,20 @@ lint: dev ## check formatting, lint rules, types, import contracts and .proto fi
 	@$(BIN)/ruff format --check --quiet . || { echo "run 'make fmt'"; exit 1; }
 	@$(BIN)/ruff check --quiet .
 	@$(BIN)/mypy
+	@$(MAKE) --no-print-directory lint-platforms
 	@$(BIN)/lint-imports --no-logo > $(VENV)/.imports || { cat $(VENV)/.imports; exit 1; }
 	@$(BIN)/buf lint
+
+# Only the files that import a system module, without their dependencies, which takes seconds.
+# The disabled error codes need those dependencies.
+SYSTEM_MODULES = asyncio|ctypes|errno|fcntl|grp|mmap|os|pty|pwd|resource|select|signal|socket|socketserver|subprocess|termios|time|tty
+lint-platforms: dev ## type-check the client's system calls for Windows and macOS
+	@for platform in win32 darwin; do \
+	  MYPYPATH=src $(BIN)/mypy --config-file= --platform $$platform --cache-dir .mypy_cache/$$platform --explicit-package-bases \
+	    --no-site-packages --follow-imports=skip --ignore-missing-imports --no-error-summary \
+	    $(addprefix --disable-error-code=,has-type misc type-var valid-type var-annotated) src/holdfast/common/clock.py \
+	    $$(grep -rlE --include='*.py' '^ *(import|from) ($(SYSTEM_MODULES))\b' src/holdfast/client/ src/holdfast/proto/) || exit 1; \
+	done
 
 check: lint ## run lint, then the unit, property and simulation tests
 	@$(PYTEST) -n 2 -m "not slow and not exhaustive" tests/unit tests/property tests/simulation
@@ -88,6 +100,8 @@ test-exhaustive: dev ## run the tests that CI omits: repetitions, full compariso
 		micromamba create -q -y -p "$(abspath $(VENV))/terraform-aws" -c conda-forge terraform-provider-aws=6.46
 	@export PATH="$(abspath $(BIN)):$(abspath $(VENV))/go/bin:$$PATH"; \
 		! { command -v go && command -v mvn && command -v npm; } > /dev/null || $(MAKE) -s -C examples
+	@! command -v micromamba > /dev/null || test -d $(VENV)/compose || \
+		micromamba create -q -y -p "$(abspath $(VENV))/compose" -c conda-forge docker-compose
 	@$(PYTEST_BY_FILE) -m "exhaustive or hypothesis" --hypothesis-profile=many $(TESTS)
 
 test-all: test test-long test-exhaustive ## run test, test-long, test-exhaustive and 300 simulations
@@ -242,7 +256,7 @@ lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (wit
 wheels: $(VENV)/.run ## build the wheels of holdfast-secrets and holdfast-client into DIST=dist
 	@rm -rf build packaging/client/build # stale build output would be packaged too
 	@$(PIP) wheel --no-index --no-deps --no-build-isolation -w $(DIST) . ./packaging/client
-	@rm -rf src/holdfast_client.egg-info # otherwise both packages would appear to be installed
+	@rm -rf packaging/client/*.egg-info
 
 test-image: wheels ## build the container image with buildah and run a node in it (root; DEBOOTSTRAP=1 pulls no base image)
 	@packaging/test-image

@@ -7,6 +7,7 @@ counts as unset.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import re
 import stat
@@ -17,6 +18,7 @@ from typing import Any, Self
 
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.files import create_private, find_exposure, open_nonblocking
 
 DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
@@ -215,10 +217,11 @@ def read_token_file(path: Path) -> str:
     Raises LocalError if other users can access the file or the token is malformed.
     """
     try:
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        descriptor = open_nonblocking(path)
         try:
             mode = os.fstat(descriptor).st_mode
-            usable = stat.S_ISREG(mode) and not mode & 0o077
+            exposure = find_exposure(descriptor, path)
+            usable = stat.S_ISREG(mode) and exposure is None
             content = os.read(descriptor, TOKEN_BYTES_MAX + 1) if usable else b""
         finally:
             os.close(descriptor)
@@ -228,10 +231,10 @@ def read_token_file(path: Path) -> str:
         raise LocalError(f"cannot read the token file {path}: {problem.strerror}.", field="token") from None
     if not stat.S_ISREG(mode):
         raise LocalError(f"the token file {path} is not a regular file. Remove it and log in again.", field="token")
-    if not usable:
+    if exposure is not None:
         raise LocalError(
-            f"the token file {path} is accessible to other users (mode {stat.S_IMODE(mode):04o}), so it was"
-            f" not used. Run `chmod 600 {path}`, and revoke the token if others may have seen it.",
+            f"the token file {path} is accessible to other users ({exposure.permissions}), so it was"
+            f" not used. {exposure.remedy}, and revoke the token if others may have seen it.",
             field="token",
         )
     if not content.strip():
@@ -240,14 +243,15 @@ def read_token_file(path: Path) -> str:
 
 
 def write_token_file(path: Path, token: str) -> None:
-    """Atomically write `token` to `path` with mode 0600. Raises LocalError on failure."""
+    """Atomically write `token` to a file that only this user can access. Raises LocalError on failure."""
     partial = path.with_name(f"{path.name}.{os.getpid()}.new")
     try:
         with contextlib.suppress(FileNotFoundError):
             partial.unlink()
-        descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
-        with open(descriptor, "w", encoding="ascii") as file:
-            file.write(checked_token(token) + "\n")
+        with create_private(partial) as file:
+            if find_exposure(file.fileno(), partial) is not None:
+                raise OSError(errno.EPERM, "its file system cannot keep it private. Set HOLDFAST_TOKEN instead")
+            file.write(f"{checked_token(token)}\n".encode())
         partial.replace(path)
     except OSError as problem:
         with contextlib.suppress(OSError):

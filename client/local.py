@@ -24,6 +24,7 @@ import yaml
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local_node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
 from holdfast.client.operator_results import InitResult
+from holdfast.client.system import signals
 from holdfast.common.tls import client_context
 
 MANIFEST = "cluster.json"
@@ -163,7 +164,7 @@ class LocalCluster:
     def stop(self) -> None:
         """Stop all nodes gracefully and concurrently."""
         for node in self.nodes:
-            node.signal(signal.SIGCONT)
+            node.signal(signals.named("SIGCONT"))
             node.signal(signal.SIGTERM)
         for node in self.nodes:
             node.stop()

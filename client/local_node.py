@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system import signals
 
 LOOPBACK = "127.0.0.1"
 PORTS = range(22_000, 32_000)
@@ -199,7 +200,7 @@ class LocalNode:
 
     def kill(self) -> None:
         """Send SIGKILL and wait for the process to exit."""
-        self.signal(signal.SIGKILL)
+        self.signal(signals.named("SIGKILL"))
         self.wait()
 
     def stop(self, timeout_s: float = 20.0) -> int:
@@ -209,7 +210,7 @@ class LocalNode:
             return self.wait(timeout_s)
         except subprocess.TimeoutExpired:
             self.kill()
-            return -signal.SIGKILL
+            return -signals.named("SIGKILL")
 
     def wait(self, timeout_s: float | None = None) -> int:
         """Wait for the process to exit, and return its exit code."""

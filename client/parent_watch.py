@@ -35,7 +35,7 @@ def kill_on_exit(pid: int) -> None:
 
     Call this immediately after starting the child, which is unwatched until then. Raises WatcherGone.
     """
-    if not hasattr(os, "pidfd_open"):
+    if sys.platform != "linux" or not hasattr(os, "pidfd_open"):
         return
     pidfd = os.pidfd_open(pid)  # the child is not reaped yet, so the PID is still its own
     try:
@@ -54,6 +54,8 @@ def kill_on_exit(pid: int) -> None:
 @functools.cache
 def _watcher() -> int:
     """Start this process's watcher on first use, and return the descriptor of the socket to it."""
+    if sys.platform != "linux":
+        raise NotImplementedError("only Linux has pidfds")
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with theirs:
         os.posix_spawn(
@@ -68,6 +70,8 @@ def _watcher() -> int:
 
 def watch(parent: socket.socket) -> None:
     """Run the watcher: collect pidfds until the socket closes, then kill the remaining processes."""
+    if sys.platform != "linux":
+        raise NotImplementedError("only Linux has pidfds")
     with selectors.DefaultSelector() as ready:
         ready.register(parent, selectors.EVENT_READ)
         running: set[int] = set()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.files import create_private, sync_directory
 from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 
@@ -61,6 +61,7 @@ class NewFile:
 
     def keep(self) -> None:
         """Durably move the file to its destination. Raises LocalError if another file appeared there meanwhile."""
+        self.file.close()  # Windows cannot rename an open file
         if self._replace:
             self.temporary.replace(self._path)
         else:
@@ -68,23 +69,19 @@ class NewFile:
                 os.link(self.temporary, self._path)
             except FileExistsError:
                 raise _exists(self._path) from None
-        folder = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        sync_directory(self._path.parent)
 
 
 @contextlib.contextmanager
 def new_file(path: Path, *, replace: bool) -> Iterator[NewFile]:
-    """Yield a temporary file with mode 0600, which is removed on exit unless `keep` was called. Raises LocalError."""
+    """Yield a private temporary file, which is removed on exit unless `keep` was called. Raises LocalError."""
     if path.exists() and not replace:
         raise _exists(path)
     try:
-        descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", suffix=".partial", dir=path.parent)
-        temporary = Path(name)
+        temporary = path.parent / f".{path.name}.{os.urandom(6).hex()}.partial"
+        file = create_private(temporary)
         try:
-            with os.fdopen(descriptor, "w+b") as file:
+            with file:
                 yield NewFile(file, temporary, path, replace=replace)
         finally:
             temporary.unlink(missing_ok=True)

@@ -64,6 +64,8 @@ _PRINCIPAL = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02\x01"  # 1.2.840.113554.1.2.2
 
 def _library() -> Any:
     """Load the GSSAPI library. Raises GssError."""
+    if sys.platform != "linux":
+        raise GssError("Kerberos needs Linux: use another auth method on this machine")
     try:
         return ctypes.CDLL(LIBRARY)
     except OSError:

@@ -33,10 +33,10 @@ from holdfast.client.agent.settings import AgentSettings, Sink, TemplateSettings
 from holdfast.client.agent.templates import AgentTemplate, FileWrite, Rendering, TemplateFailed
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
-from holdfast.client.foreground import ignored
 from holdfast.client.local_errors import LocalError
 from holdfast.client.renewal import RENEW_AT
 from holdfast.client.sync import Client
+from holdfast.client.system import signals
 from holdfast.common.clock import elapsed_s
 from holdfast.common.systemd import NOTIFY_SOCKET, ServiceManager
 from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
@@ -49,7 +49,7 @@ log = logging.getLogger("holdfast.agent")
 WAIT_S_MAX = 60.0
 """The maximum retry backoff, and the longest the loop sleeps before it checks the clock, in seconds."""
 
-HANDLED = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2)
+HANDLED = signals.available("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGUSR2")
 
 _uniform = secrets.SystemRandom().uniform
 
@@ -161,7 +161,7 @@ class Agent:
         Raises the last error if the agent is configured to exit on failure.
         """
         if self._child is not None:
-            self._child.ignored = ignored(HANDLED)
+            self._child.ignored = signals.ignored(HANDLED)
         for number in HANDLED:
             signal.signal(number, self._signalled)
         with self._pid_file():
@@ -313,7 +313,7 @@ class Agent:
                 self._interruptible = False
                 raise _Stopped
             return
-        self._reload_requested = self._reload_requested or number == signal.SIGHUP
+        self._reload_requested = self._reload_requested or number == signals.named("SIGHUP")
         if self._child is not None:
             self._child.signal(number)
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import grp
 import os
-import pwd
 import stat
 from pathlib import Path
 
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.files import create_private, resolve_owner, set_owner
 from holdfast.common.gotemplate.values import to_bytes
 
 MODE = 0o644
@@ -36,7 +35,7 @@ def write(
     makes_folders: create missing parent directories.
     """
     try:
-        content, owned = to_bytes(text), owner(user, group)
+        content, owned = to_bytes(text), resolve_owner(user, group)
         return _write(path, content, mode, owned, keeps_owner=keeps_owner, backup=backup, makes_folders=makes_folders)
     except OSError as problem:
         raise LocalError(f"cannot write {path}: {problem.strerror}.", field="destination") from None
@@ -81,17 +80,17 @@ def _put(path: Path, content: bytes, mode: int, owned: tuple[int, int], inherite
     partial = path.with_name(f".{path.name}.{os.getpid()}.new")
     with contextlib.suppress(FileNotFoundError):
         partial.unlink()
-    descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    file = create_private(partial)
     try:
-        with os.fdopen(descriptor, "wb") as file:
+        with file:
             file.write(content)
             file.flush()
             for ids in () if inherited is None else ((-1, inherited.st_gid), (inherited.st_uid, -1)):
                 with contextlib.suppress(OSError):  # only root can give a file away
-                    os.fchown(file.fileno(), *ids)
+                    set_owner(file.fileno(), *ids)
             if owned != (-1, -1):
-                os.fchown(file.fileno(), *owned)
-            os.fchmod(file.fileno(), mode)  # last, so that the file is private until now
+                set_owner(file.fileno(), *owned)
+            os.chmod(file.fileno(), mode)  # last, so that the file is private until now
             os.fsync(file.fileno())
         partial.replace(path)
     except BaseException:
@@ -106,14 +105,3 @@ def is_public(path: Path) -> bool:
         return bool(path.stat().st_mode & stat.S_IROTH and path.parent.stat().st_mode & stat.S_IXOTH)
     except OSError:
         return False
-
-
-def owner(user: str, group: str) -> tuple[int, int]:
-    """Resolve user and group names or numbers to IDs, with -1 for an empty one. Raises LocalError."""
-    try:
-        return (
-            int(user) if user.isdigit() else pwd.getpwnam(user).pw_uid if user else -1,
-            int(group) if group.isdigit() else grp.getgrnam(group).gr_gid if group else -1,
-        )
-    except KeyError:
-        raise LocalError(f"this machine has no such user or group: {user} {group}.", field="user") from None

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import os
 import signal
 import subprocess
 import threading
@@ -16,8 +15,8 @@ from collections.abc import Callable, Mapping
 
 from holdfast.client.agent.settings import Program, TemplateSettings
 from holdfast.client.config import ClientConfig
-from holdfast.client.foreground import ignoring, is_in_foreground
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system import programs, signals
 
 log = logging.getLogger("holdfast.agent")
 
@@ -84,14 +83,14 @@ class Child:
         elif self._process is not None and self._process.poll() is None:
             with contextlib.suppress(ProcessLookupError):
                 if self._program.grouped:
-                    os.killpg(self._process.pid, number)
+                    programs.signal_group(self._process.pid, number)
                 else:
                     self._process.send_signal(number)
 
     def begin_shutdown(self, number: int) -> None:
         """Prevent further starts after a termination signal. Call this from the signal handler."""
         self._terminating = True
-        self._already_signalled = number == signal.SIGINT and not self._program.grouped and is_in_foreground()
+        self._already_signalled = number == signal.SIGINT and not self._program.grouped and signals.is_in_foreground()
 
     def stop(self) -> None:
         """Stop the program, and kill it after STOP_S."""
@@ -105,10 +104,10 @@ class Child:
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
-        while self._program.grouped and _group_is_running(self._process.pid):  # processes that outlived the shell
+        while self._program.grouped and programs.group_is_running(self._process.pid):  # some outlive the shell
             if time.monotonic() > end_s:
                 with contextlib.suppress(ProcessLookupError):
-                    os.killpg(self._process.pid, signal.SIGKILL)
+                    programs.signal_group(self._process.pid, signals.named("SIGKILL"))
                 return
             time.sleep(0.02)
 
@@ -119,7 +118,7 @@ class Child:
         held: list[int] = []  # on a busy machine, the program can be ready for signals before Popen returns
         self._held = held
         try:
-            with ignoring(self.ignored):
+            with signals.ignoring(self.ignored):
                 self._process = process = subprocess.Popen(  # noqa: S603  (the configuration says what to run)
                     list(self._program.command),
                     env={**self._environment, **variables},
@@ -147,7 +146,7 @@ def run_template_command(one: TemplateSettings, environment: Mapping[str, str] |
             try:
                 code = process.wait(one.command_s)
             except BaseException:
-                os.killpg(process.pid, signal.SIGKILL)
+                programs.signal_group(process.pid, signals.named("SIGKILL"))
                 raise
     except (OSError, subprocess.TimeoutExpired) as problem:
         log.error("the command for %s failed: %s", one.destination, type(problem).__name__)
@@ -169,15 +168,3 @@ def connection_variables(config: ClientConfig, *, ca_directory: str, skip_verify
         "VAULT_SKIP_VERIFY": "true" if skip_verify else "",
     }
     return {name: str(value) for name, value in variables.items() if value}
-
-
-def _group_is_running(group: int) -> bool:
-    """Return whether a process group has running members, after reaping those that are this process's children."""
-    with contextlib.suppress(ChildProcessError):
-        while os.waitpid(-group, os.WNOHANG)[0]:
-            pass
-    try:
-        os.killpg(group, 0)
-    except ProcessLookupError:
-        return False
-    return True

@@ -15,6 +15,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app
 from holdfast.client.config import ClientConfig, lookup, read_ca_directory
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system import require_unix
 
 if TYPE_CHECKING:
     from holdfast.client.agent.settings import AgentSettings, LogSettings
@@ -76,6 +77,7 @@ def agent(app: App, /, **flags: Any) -> int:
     """
     if click.get_current_context().invoked_subcommand:
         return 0
+    require_unix("`holdfast agent`")
     return _run(app, _read_settings(flags["config"]), flags, "agent.log")
 
 
@@ -94,6 +96,7 @@ def proxy(app: App, /, **flags: Any) -> int:
     Example:
       holdfast proxy -config=proxy.hcl
     """
+    require_unix("`holdfast proxy`")
     settings = _read_settings(flags["config"])
     if settings.templates or settings.program:
         warnings = [*settings.warnings, "templates and exec are ignored: run `holdfast agent` for them"]

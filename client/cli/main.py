@@ -18,6 +18,7 @@ from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, VARIABLE
 from holdfast.client.cli.errors import EXIT_LOCAL, exit_code, format_for_stderr, show_usage
 from holdfast.client.cli.output import Format
+from holdfast.client.system import process
 from holdfast.proto.errors import HoldfastError
 
 _HERE = "holdfast.client.cli"
@@ -150,36 +151,21 @@ def _handle_completion(app: App) -> bool:
 def main() -> None:
     """Run the `holdfast` console script."""
     gc.set_threshold(100_000)  # imports create many objects, none of them garbage
-    for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
-        if getattr(sys, name) is None:  # closed by a scheduler: a socket would reuse the descriptor
-            setattr(sys, name, open(os.devnull, mode))  # noqa: SIM115
+    process.prepare_streams()
     try:
         app = App()
         code = 0 if _handle_completion(app) else run(sys.argv[1:], app)
         sys.stdout.flush()
-    except BrokenPipeError:
+    except OSError as error:
+        if not process.is_broken_pipe(error):
+            raise
         # The reader closed the pipe, as `| head` does. Keep Python from reporting the unflushed output at exit.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
         code = EXIT_LOCAL
     with contextlib.suppress(OSError):
         sys.stderr.flush()
-    if code < 0:
-        _terminate_with(signal.Signals(-code))
     # Skip the cleanup of Python and gRPC, which is unnecessary and takes a tenth of a command's run time.
-    os._exit(code if code >= 0 else 128 - code)
-
-
-def _terminate_with(number: signal.Signals) -> None:
-    """Terminate by the signal's default action, so that a shell ends a loop on Ctrl-C and restores its terminal.
-
-    Returns if the signal has no effect, as in a container's PID 1.
-    """
-    import resource
-
-    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
-    with contextlib.suppress(OSError):  # SIGKILL's handler cannot be set
-        signal.signal(number, signal.SIG_DFL)
-    signal.raise_signal(number)
+    process.exit_now(code)
 
 
 if __name__ == "__main__":

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import math
-import os
 import re
 import signal
 import subprocess
-import sys
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -21,10 +19,10 @@ from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.paths import SecretLocation, locate
-from holdfast.client.foreground import ignored, ignoring, is_in_foreground, mirror_stops
 from holdfast.client.local_errors import LocalError
 from holdfast.client.parent_watch import WatcherGone, kill_on_exit
 from holdfast.client.renewal import RENEW_AT, keep_token
+from holdfast.client.system import programs, require_unix, signals
 from holdfast.common import json_codec
 from holdfast.common.clock import elapsed_s
 from holdfast.common.systemd import NOTIFY_SOCKET, ServiceManager
@@ -47,24 +45,12 @@ AGAIN_S, REJECTED_S = 5.0, 60.0
 
 SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2")
 
-FORWARDED_SIGNALS = (
-    signal.SIGHUP,
-    signal.SIGINT,
-    signal.SIGQUIT,
-    signal.SIGTERM,
-    signal.SIGUSR1,
-    signal.SIGUSR2,
-    signal.SIGWINCH,
-    signal.SIGTSTP,
-)
+FORWARDED_SIGNALS = signals.available("SIGTERM", *SIGNALS) + signals.FROM_TERMINAL
 """The signals that are forwarded to the program.
 
 SIGWINCH is included because some web servers use it as a stop signal. SIGTSTP is forwarded instead of stopping this
 process at once, because the program may need to restore the terminal before the shell regains control.
 """
-
-TERMINAL_SIGNALS = (signal.SIGINT, signal.SIGQUIT, signal.SIGWINCH, signal.SIGTSTP)
-"""The signals that a terminal also sends directly to the program."""
 
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
@@ -117,6 +103,10 @@ def run(
       holdfast run -env=PGPASSWORD=secret/myapp/db#password -- psql -h db.example.com
       DB_PASSWORD='holdfast://secret/myapp/db#password' holdfast run -on-change=restart -- ./app
     """
+    if on_change in SIGNALS:
+        require_unix(f"-on-change={on_change}")
+    if notify:
+        require_unix("-notify")
     bindings = [*_references(app.environment), *(EnvBinding("", path, "") for path in whole), *map(_single, single)]
     if not bindings:
         raise LocalError(
@@ -212,12 +202,8 @@ def _text(value: Any) -> str:
 
 
 def _exec(command: Sequence[str], environment: Mapping[str, str]) -> None:
-    sys.stdout.flush()
-    sys.stderr.flush()
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these; the program must not inherit that
-        signal.signal(number, signal.SIG_DFL)
     try:
-        os.execvpe(command[0], list(command), environment)  # noqa: S606  (the person says what to run)
+        programs.replace_process(command, environment)
     except OSError as error:
         raise LocalError(f"cannot run {command[0]}: {error.strerror}.", field="command") from None
 
@@ -271,7 +257,7 @@ class _Supervisor:
 
     def run_until_exit(self, variables: dict[str, str]) -> int:
         """Run the program to completion. Return its exit code, or the negated number of the signal that killed it."""
-        self._ignored = ignored(FORWARDED_SIGNALS)
+        self._ignored = signals.ignored(FORWARDED_SIGNALS)
         for number in FORWARDED_SIGNALS:
             signal.signal(number, self._forward_signal)
         if self._on_change != "ignore":
@@ -295,9 +281,9 @@ class _Supervisor:
                 if self._on_change == "restart":
                     _warn(self._app, "a secret changed, so the program is being restarted.")
                     self._replacing = True
-                    _stop(process)
+                    programs.stop(process, STOP_S)
                     break
-                process.send_signal(getattr(signal, self._on_change))
+                process.send_signal(signals.named(self._on_change))
             if not self._replacing or self._ended:
                 return int(process.returncode)
 
@@ -307,28 +293,27 @@ class _Supervisor:
         if self._ended:
             held.append(self._ended)
         try:
-            with ignoring(self._ignored):
-                self._process = process = subprocess.Popen(  # noqa: S603  (the person says what to run)
-                    self._command, env={**self._app.environment, **variables}, close_fds=False
-                )
+            with signals.ignoring(self._ignored):
+                self._process = process = programs.start(self._command, {**self._app.environment, **variables})
         except OSError as error:
             raise LocalError(f"cannot run {self._command[0]}: {error.strerror}.", field="command") from None
         with contextlib.suppress(WatcherGone, OSError):  # some sandboxes have no pidfds
             kill_on_exit(process.pid)
         self._held = None
         for number in dict.fromkeys(held):
-            process.send_signal(number)
+            signals.forward(process, number)
         threading.Thread(target=self._wait, args=(process,), daemon=True).start()
         return process
 
     def _wait(self, process: subprocess.Popen[bytes]) -> None:
-        mirror_stops(process)
+        signals.mirror_stops(process)
         process.wait()
         self._wakeup.set()
 
     def _follow(self) -> None:
         while not self._finished.is_set():
-            self._news.wait(max(0.0, min(self._secrets.due_s, self._retry_at_s) - elapsed_s()))
+            delay_s = min(self._secrets.due_s, self._retry_at_s) - elapsed_s()
+            self._news.wait(max(0.0, min(delay_s, threading.TIMEOUT_MAX)))  # 49 days on Windows
             self._news.clear()
             if self._finished.is_set():
                 return
@@ -358,20 +343,11 @@ class _Supervisor:
         return variables
 
     def _forward_signal(self, number: int, _frame: object) -> None:
-        if number == signal.SIGTERM or (self._replacing and number in (signal.SIGINT, signal.SIGQUIT)):
+        if number == signal.SIGTERM or (self._replacing and number in signals.INTERRUPTS):
             self._ended = number
-        if number in TERMINAL_SIGNALS and is_in_foreground():
+        if number in signals.FROM_TERMINAL and signals.is_in_foreground():
             return  # the terminal already sent it to the program
         if self._held is not None:
             self._held.append(number)
         elif not self._replacing and self._process is not None and self._process.poll() is None:
-            self._process.send_signal(number)
-
-
-def _stop(process: subprocess.Popen[bytes]) -> None:
-    process.terminate()
-    try:
-        process.wait(STOP_S)
-    except subprocess.TimeoutExpired:
-        process.kill()
-        process.wait()
+            signals.forward(self._process, number)

@@ -14,6 +14,7 @@ import click
 from holdfast import installation
 from holdfast.client.cli.app import SETTINGS, Command
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system import require_unix
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -80,6 +81,7 @@ def run_node(arguments: list[str], *, execute: Callable[[str, list[str]], NoRetu
 
 def find_holdfastd() -> str:
     """Return the path of `holdfastd`. Raises LocalError if the server is not installed."""
+    require_unix("this command runs `holdfastd`, which")
     command = Path(sys.executable).with_name("holdfastd")
     executable = str(command) if command.is_file() else shutil.which("holdfastd")
     if executable is None or not installation.has_node():

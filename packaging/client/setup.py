@@ -1,5 +1,15 @@
-"""The client is built from the same links, so they are looked at in the same way."""
+"""Builds the client from the top-level directories, because a clone on Windows lacks the links in src/holdfast/."""
 
-import runpy
+import re
+from pathlib import Path
 
-runpy.run_path("../../setup.py")
+from setuptools import find_packages, setup
+
+ROOT = "../.."
+PARTS = ("client", "common", "proto")
+
+directories = {"holdfast": f"{ROOT}/src/holdfast"} | {f"holdfast.{part}": f"{ROOT}/{part}" for part in PARTS}
+subpackages = [f"holdfast.{part}.{name}" for part in PARTS for name in find_packages(f"{ROOT}/{part}")]
+(version,) = re.findall(r'__version__ = "(.+)"', Path(ROOT, "src/holdfast/__init__.py").read_text(encoding="utf-8"))
+
+setup(version=version, packages=[*directories, *subpackages], package_dir=directories)

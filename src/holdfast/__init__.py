@@ -11,7 +11,7 @@ if os.path.islink(_client):
     __path__.insert(0, os.path.dirname(os.path.realpath(_client)))
 elif not os.path.isdir(_client):
     raise ImportError(
-        f"{_client} is no folder: this checkout lacks its symbolic links. Type there: "
+        f"{_client} is not a directory: this checkout lacks its symbolic links. Run this in it: "
         "git config core.symlinks true && git checkout -- src"
     )
 del _client

@@ -58,6 +58,8 @@ def overlap() -> str:
 
 
 def _run(command: str, module: str, extras: str) -> None:
+    if sys.platform == "win32":
+        sys.exit(f"{command} needs Unix and is not available on Windows. Use WSL or a Linux machine.")
     if wrong := overlap():
         sys.exit(f"{command}: {wrong}")
     if missing := _missing():

@@ -107,6 +107,7 @@ migration:
   Vault's configuration files: integration/server/test_vault_config_startup.py
 clients:
   CLI: integration/client/cli/test_cli_commands.py
+  macOS and Windows: integration/client/test_other_systems.py::test_everyday_commands_work
   run: integration/client/cli/test_run_command.py
   agent: integration/client/agent/test_agent_leader_kill.py
   watches: integration/core/test_watching.py

@@ -23,10 +23,11 @@ from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
-from holdfast.client.agent import files
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable
 from holdfast.client.agent.proxy.settings import ListenerSettings, ServerTls
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.files import resolve_owner, set_owner
+from holdfast.client.system.sockets import unix_family
 
 log = logging.getLogger("holdfast.agent")
 
@@ -138,7 +139,7 @@ class _TcpServer(_Server):
 
 
 class _UnixServer(_Server):
-    address_family = socket.AF_UNIX
+    address_family = unix_family()
 
     def _bind_address(self) -> Any:
         return self.listener.at.path
@@ -154,7 +155,7 @@ class _UnixServer(_Server):
             super().server_bind()
         finally:
             os.umask(before)
-        os.chown(at.path, *files.owner(at.user, at.group))
+        set_owner(at.path, *resolve_owner(at.user, at.group))
         os.chmod(at.path, at.mode)
 
 
@@ -166,7 +167,7 @@ class _Handler(BaseHTTPRequestHandler):
     def setup(self) -> None:
         self.request.settimeout(STALL_S)
         self.request = self.server.listener.secured(self.request)
-        if self.server.address_family != socket.AF_UNIX:
+        if self.server.address_family != unix_family():
             self.request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         super().setup()
 
@@ -291,7 +292,7 @@ def rejection(status: int, *why: str) -> ProxyResponse:
 
 def _is_served(path: str) -> bool:
     """Return whether a process is listening on a Unix socket."""
-    with socket.socket(socket.AF_UNIX) as trying:
+    with socket.socket(unix_family()) as trying:
         try:
             trying.connect(path)
         except ConnectionRefusedError:

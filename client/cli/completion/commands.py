@@ -20,6 +20,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command
 from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.completion.scripts import PROGRAM, SCRIPTS, VARIABLE
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system import require_unix
 
 # Parsing of a partial command line, and shell quoting of candidates.
 
@@ -197,6 +198,7 @@ def _text(path: Path) -> str:
 
 def set_up(app: App, *, installing: bool) -> None:
     """Install or uninstall completion and print the changed files. Raises LocalError if no shell is found."""
+    require_unix("installing shell completion")
     action, done = (install, "Written") if installing else (uninstall, "Removed from")
     changed = action(app.environment, app.home)
     if not changed and installing:

@@ -12,6 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 import click
 
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.sockets import REUSE_ADDRESS
 from holdfast.proto.errors import FailedPrecondition
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ class _CallbackServer(HTTPServer):
     returned.
     """
 
+    allow_reuse_address = REUSE_ADDRESS
     timeout = 1.0
     state = ""
     callback_query: dict[str, str] | None = None

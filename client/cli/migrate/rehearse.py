@@ -18,6 +18,7 @@ from holdfast.client.cli.migrate.snapshot import check_prerequisites, key_option
 from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import read_accepted
+from holdfast.client.system import signals
 
 EXIT_NOT_READY = 3
 
@@ -146,7 +147,8 @@ def _raising_on_termination() -> Iterator[None]:
         raise _Terminated(number)
 
     with ExitStack() as stack:
-        for number in (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ():
+        numbers = signals.available("SIGTERM", "SIGHUP")
+        for number in numbers if threading.current_thread() is threading.main_thread() else ():
             if signal.getsignal(number) is signal.SIG_DFL:  # nohup ignores SIGHUP
                 stack.callback(signal.signal, number, signal.signal(number, stop))
         yield

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import importlib.util
-import resource
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import replace
@@ -15,6 +14,7 @@ import click
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.process import disable_core_dumps
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
@@ -187,7 +187,7 @@ def unlock(
     from holdfast.client.migration.snapshot import importer
 
     # A core dump would write the source's keys to disk.
-    resource.setrlimit(resource.RLIMIT_CORE, (0, resource.getrlimit(resource.RLIMIT_CORE)[1]))
+    disable_core_dumps()
 
     def get_seal(config: SealConfig) -> Seal:
         line.end()

@@ -21,6 +21,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.config import lookup
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system import require_unix
 from holdfast.proto.errors import PermissionDenied, Unauthenticated, Unavailable
 
 DRILL = "HOLDFAST_DRILL"
@@ -91,6 +92,7 @@ def drill(
       holdfast operator drill node -nodes=3 -rehearse -format=json
       holdfast operator drill -hint
     """
+    require_unix("a drill")
     if target:
         raise LocalError(
             f"a drill runs only on a cluster that it creates, never on {' '.join(target)}; nothing was sent"

@@ -19,6 +19,7 @@ from holdfast.client.migration.rehearsal.execution.api import Api
 from holdfast.client.migration.rehearsal.execution.trial import SystemSettings
 from holdfast.client.migration.replay.sizes import SizeLimits
 from holdfast.client.sync import Client
+from holdfast.client.system.files import read_at
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import HoldfastError, Unavailable
 
@@ -115,4 +116,4 @@ def throwaway_node(
 
 def _read_end(log: IO[bytes]) -> str:
     start = max(0, os.fstat(log.fileno()).st_size - _LOG_BYTES_MAX)
-    return os.pread(log.fileno(), _LOG_BYTES_MAX, start).decode(errors="replace").strip()
+    return read_at(log.fileno(), _LOG_BYTES_MAX, start).decode(errors="replace").strip()

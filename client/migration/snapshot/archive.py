@@ -7,7 +7,6 @@ Record names include the paths of secrets, so they stay in memory.
 from __future__ import annotations
 
 import gzip
-import os
 import tempfile
 from array import array
 from bisect import bisect_left
@@ -18,6 +17,7 @@ from holdfast.client.migration.snapshot import consul
 from holdfast.client.migration.snapshot.errors import MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.raft_file import RaftFile
 from holdfast.client.migration.snapshot.streams import RETAKE, Entry, Limits, join_chunks, limit_error, read_chunks
+from holdfast.client.system.files import read_at
 
 __all__ = ["Archive", "Limits"]
 
@@ -93,7 +93,7 @@ class Archive:
 
     def value(self, position: int) -> bytes:
         """Return the stored bytes of a record."""
-        return os.pread(self._spool.fileno(), self.size(position), self._offsets[position])
+        return read_at(self._spool.fileno(), self.size(position), self._offsets[position])
 
     def _load(self, file: IO[bytes], selection: consul.Selection) -> None:
         stream = join_chunks(read_chunks(file))

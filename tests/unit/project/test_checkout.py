@@ -1,8 +1,10 @@
 """In a checkout, `holdfast` consists of symlinks: breakpoints still work, and missing symlinks are reported."""
 
+import shutil
 import subprocess
 import sys
 import tomllib
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -65,6 +67,23 @@ def test_no_package_is_built_from_a_checkout_without_links(without_links: Path) 
     assert ran.returncode == 1
     assert ran.stderr.count("\n") == 1
     assert "lacks its symbolic links" in ran.stderr
+
+
+def test_client_is_built_from_a_checkout_without_links(without_links: Path) -> None:
+    parts = ("client", "common", "proto")
+    ignored = shutil.ignore_patterns("__pycache__", "build", "*.egg-info")
+    for part in (*parts, "packaging/client"):
+        shutil.copytree(ROOT / part, without_links / part, symlinks=True, ignore=ignored)
+    assert not any(path.is_symlink() for path in without_links.rglob("*"))
+    build = "from setuptools.build_meta import build_wheel; build_wheel('../../dist')"
+    subprocess.run([sys.executable, "-c", build], cwd=without_links / "packaging/client", check=True, timeout=120)
+    files = [path.relative_to(without_links) for part in parts for path in (without_links / part).rglob("*")]
+    expected = {str(file) for file in files if file.suffix in (".py", ".pyi", ".proto")}
+    with zipfile.ZipFile(next(without_links.glob("dist/*.whl"))) as wheel:
+        packaged = {name.removeprefix("holdfast/") for name in wheel.namelist() if name.startswith("holdfast/")}
+        (license_name,) = (name for name in wheel.namelist() if name.endswith("/LICENSE"))
+        assert wheel.read(license_name) == (ROOT / "LICENSE").read_bytes()
+    assert packaged == expected | {"__init__.py", "installation.py", "py.typed"}
 
 
 def test_both_distributions_have_same_client_dependencies() -> None:

@@ -247,7 +247,7 @@ def test_unsupported_template_is_rejected_at_startup(tmp_path: Path) -> None:
 
 def test_file_is_never_world_readable_while_written(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[int] = []
-    real = os.fchmod
+    real = os.chmod
 
     def watched(descriptor: int, mode: int) -> None:
         before = os.fstat(descriptor)
@@ -255,7 +255,7 @@ def test_file_is_never_world_readable_while_written(tmp_path: Path, monkeypatch:
         assert before.st_size == 6
         real(descriptor, mode)
 
-    monkeypatch.setattr(os, "fchmod", watched)
+    monkeypatch.setattr(os, "chmod", watched)
     path = tmp_path / "below" / "file"
     assert files.write(path, "secret", mode=0o640, makes_folders=True)
     assert seen == [0o600]

@@ -6,11 +6,38 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Iterable, Iterator
+
+from holdfast.client.system import unix_error
+
+
+def available(*names: str) -> tuple[signal.Signals, ...]:
+    """Return those of the named signals that this system has."""
+    return tuple(getattr(signal, name) for name in names if hasattr(signal, name))
+
+
+def named(name: str) -> signal.Signals:
+    """Return a signal. Raises LocalError if this system lacks it."""
+    if not (numbers := available(name)):
+        raise unix_error(name)
+    return numbers[0]
+
+
+INTERRUPTS = available("SIGINT", "SIGQUIT", "SIGBREAK")
+"""The signals of the keys that end a program."""
+
+FROM_TERMINAL = INTERRUPTS + available("SIGWINCH") + (available("SIGTSTP") if hasattr(os, "waitid") else ())
+"""The signals that a terminal sends to both this process and its child, and that only the child should act on.
+
+Without waitid, which macOS has only from Python 3.13, `mirror_stops` does nothing, so Ctrl-Z must stop both.
+"""
 
 
 def is_in_foreground() -> bool:
     """Return whether this process is in the terminal's foreground group, whose members all get keyboard signals."""
+    if sys.platform == "win32":
+        return True  # a console sends them to all of its processes
     try:
         with open("/dev/tty", "rb") as terminal:
             return os.tcgetpgrp(terminal.fileno()) == os.getpgrp()
@@ -18,11 +45,18 @@ def is_in_foreground() -> bool:
         return False
 
 
+def forward(process: subprocess.Popen[bytes], number: int) -> None:
+    """Pass a signal on to a child. Windows has only terminating signals, and cannot send them to one process."""
+    process.send_signal(signal.SIGTERM if sys.platform == "win32" else number)
+
+
 def mirror_stops(process: subprocess.Popen[bytes]) -> None:
     """Stop this process whenever the child is stopped (by Ctrl-Z or `suspend`), until the child exits.
 
     The parent shell sees only this process, and otherwise would not reclaim the terminal.
     """
+    if sys.platform == "win32" or not hasattr(os, "waitid"):
+        return
     with contextlib.suppress(OSError):  # another thread reaped the child, or a sandbox lacks waitid
         while True:
             state = os.waitid(os.P_PID, process.pid, os.WEXITED | os.WSTOPPED | os.WNOWAIT)
@@ -37,7 +71,7 @@ def mirror_stops(process: subprocess.Popen[bytes]) -> None:
 
 def _has_terminal() -> bool:
     try:
-        os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NOCTTY))
+        os.close(os.open("/dev/tty", os.O_RDONLY))
     except OSError:
         return False
     return True
