@@ -15,7 +15,7 @@ from holdfast.client.system import unix_error
 if sys.platform == "win32":
     from holdfast.client.system import sddl, windows
 
-    _SEEK_LOCK = threading.Lock()
+_SEEK_LOCK = threading.Lock()
 
 
 class Exposure(NamedTuple):

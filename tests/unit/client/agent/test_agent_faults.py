@@ -241,8 +241,8 @@ def test_signal_is_handled_at_any_point() -> None:
 def test_terminal_signal_is_not_forwarded_twice(
     monkeypatch: pytest.MonkeyPatch, *, in_front: bool, grouped: bool, number: int, sent: bool
 ) -> None:
-    monkeypatch.setattr(program, "is_in_foreground", lambda: in_front)
-    monkeypatch.setattr(program, "_group_is_running", lambda _: False)
+    monkeypatch.setattr(program.signals, "is_in_foreground", lambda: in_front)
+    monkeypatch.setattr(program.programs, "group_is_running", lambda _: False)
     child = Child(Program(["x"], grouped=grouped), {}, lambda: None)
     child._process = mock.Mock()
     monkeypatch.setattr(child, "signal", told := mock.Mock())
@@ -270,4 +270,4 @@ def test_program_that_ignores_signals_is_killed(
     child.stop()
     assert child.exit_code == 128 + signal.SIGKILL
     if grouped:
-        eventually(lambda: not program._group_is_running(group), "nothing of it is left")
+        eventually(lambda: not program.programs.group_is_running(group), "nothing of it is left")

@@ -135,7 +135,7 @@ def test_sandbox_may_lack_optional_features(monkeypatch: pytest.MonkeyPatch) -> 
 def test_terminal_signal_is_not_forwarded(
     kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, *, in_front: bool
 ) -> None:
-    monkeypatch.setattr(run, "is_in_foreground", lambda: in_front)
+    monkeypatch.setattr(run.signals, "is_in_foreground", lambda: in_front)
     kept._replacing, kept._process = False, mock.Mock()
     kept._process.poll.return_value = None
     for number in (signal.SIGINT, signal.SIGTERM):
@@ -154,7 +154,7 @@ def test_a_signal_that_arrives_while_the_program_starts_reaches_it_once(
 ) -> None:
     app = mock.Mock(environment=os.environ)
     supervisor = run._Supervisor(app, mock.Mock(), dict, threading.Event(), ["sleep", "600"], "restart")
-    monkeypatch.setattr(run, "is_in_foreground", lambda: in_front)
+    monkeypatch.setattr(run.signals, "is_in_foreground", lambda: in_front)
     monkeypatch.setattr(run, "kill_on_exit", lambda _pid: supervisor._forward_signal(number, None))
     with supervisor._start({}) as process:
         process.terminate()
