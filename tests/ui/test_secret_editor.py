@@ -54,6 +54,7 @@ def advance_clock(ui: Ui, minutes: float) -> None:
 
 
 @pytest.mark.exhaustive
+@pytest.mark.exhaustive
 def test_import_preview_names_expanded_references(ui: Ui, api: Api) -> None:
     put(api, "expanded", name="old")
     page = ui.open("/secrets/edit/expanded?view=edit")
