@@ -54,7 +54,6 @@ def advance_clock(ui: Ui, minutes: float) -> None:
 
 
 @pytest.mark.exhaustive
-@pytest.mark.exhaustive
 def test_import_preview_names_expanded_references(ui: Ui, api: Api) -> None:
     put(api, "expanded", name="old")
     page = ui.open("/secrets/edit/expanded?view=edit")
@@ -64,6 +63,7 @@ def test_import_preview_names_expanded_references(ui: Ui, api: Api) -> None:
     expect(rows(ui)).to_contain_text(["URLadded"])
 
 
+@pytest.mark.exhaustive
 def test_import_is_previewed_and_export_matches_the_cli(ui: Ui, api: Api, tmp_path: Path) -> None:
     put(api, "imported", name="old", stale="x")
     (tmp_path / "app.yml").write_text('name: no\r\nvalue: "it\'s $5\\e[0m "\r\nzip: 007\r\n', encoding="utf-16")
