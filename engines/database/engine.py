@@ -442,7 +442,12 @@ class DatabaseEngine:
         config = await self._build_config(ctx, view, None)
         if config.binary is not None:
             raise InvalidArgument("a preflight initializes no binary plugin: try its handshake", field="plugin_name")
-        await self._connections.verify(msgspec.structs.replace(config, next_password=""), until)
+        if config.plugin_name == "postgresql-database-plugin":
+            from holdfast.engines.database.postgresql_probe import try_login  # its library is optional
+
+            await try_login(config.target, until)
+        else:
+            await self._connections.verify(msgspec.structs.replace(config, next_password=""), until)
 
     async def _build_config(self, ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:
         """Apply the request's parameters to a stored connection, if any, and validate the result."""

@@ -9,7 +9,7 @@ import ipaddress
 import itertools
 import os
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
@@ -122,11 +122,8 @@ class ConnectionPool:
 
 async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
     """Open a connection, trying each server and password. overrides: libpq parameters. Raises NothingDone."""
-    tls = target.tls
-    with contextlib.ExitStack() as files:
-        for option, pem in (("sslrootcert", tls.ca), ("sslcert", tls.certificate), ("sslkey", tls.private_key)):
-            if pem:
-                overrides[option] = files.enter_context(memory_file(pem.encode()))
+    with tls_files(target) as files:
+        overrides |= files
         servers = prefer_working(_split_servers(parse_url(target, "")), _address)
         failures: list[HoldfastError] = []
         for number, server in enumerate(servers):
@@ -140,6 +137,14 @@ async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
     raise NothingDone(min(failures, key=lambda failure: isinstance(failure, Unavailable)))
 
 
+@contextlib.contextmanager
+def tls_files(target: Target) -> Iterator[dict[str, str]]:
+    """Provide the libpq parameters for the TLS material, which is in memory files."""
+    pems = {"sslrootcert": target.tls.ca, "sslcert": target.tls.certificate, "sslkey": target.tls.private_key}
+    with contextlib.ExitStack() as files:
+        yield {option: files.enter_context(memory_file(pem.encode())) for option, pem in pems.items() if pem}
+
+
 async def _resolve(server: dict[str, str]) -> dict[str, str]:
     """Add the IP addresses. The library would use the event loop's two resolver threads, which the peers also need."""
     with contextlib.suppress(ValueError):
@@ -148,7 +153,7 @@ async def _resolve(server: dict[str, str]) -> dict[str, str]:
     try:
         resolved = await run_in_thread(conninfo.conninfo_attempts, server)
     except errors.Error as error:
-        raise NothingDone(_connection_error(error)) from None
+        raise NothingDone(connection_error(error)) from None
     except Overloaded as error:
         raise NothingDone(error) from None
     names = {name for each in resolved for name in each}  # an empty value would override libpq's variable
@@ -164,7 +169,7 @@ async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, se
             return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
         except errors.Error as error:
             if number == len(target.passwords) or not _may_be_login_failure(error):
-                raise NothingDone(_connection_error(error)) from None
+                raise NothingDone(connection_error(error)) from None
     raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
 
 
@@ -280,7 +285,8 @@ def _may_be_login_failure(error: Any) -> bool:
     return "connection to server" in str(error) and not isinstance(error, errors.ConnectionTimeout)
 
 
-def _connection_error(error: Any) -> HoldfastError:
+def connection_error(error: Any) -> HoldfastError:
+    """Translate an error of the library without quoting the URL."""
     text = str(error)
     if isinstance(error, errors.ConnectionTimeout):
         return Unavailable("the database does not respond: check the host and port in connection_url, and the firewall")

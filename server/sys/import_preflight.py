@@ -18,6 +18,7 @@ from holdfast.core.imports.engine import find_content
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
+from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import HandlerContext, Object, Operation, PathSpec, Response, Text, Texts
 from holdfast.core.plugin.binary import catalog
@@ -155,10 +156,12 @@ class PreflightPaths:
         except Fatal:
             raise
         except TimeoutError:
-            return {"outcome": "unknown", "problem": "the server did not respond in time"}
+            return {"outcome": "unknown", "problem": "the server did not respond in time: check it and the firewall"}
         except (NothingDone, HoldfastError) as raised:
             error = raised.error if isinstance(raised, NothingDone) else raised
             outcome = "failed" if isinstance(error, Unavailable | InvalidArgument) else "rejected"
+            if outcome == "failed" and is_caused_by(raised, TimeoutError):  # a server may delay its rejection
+                outcome = "unknown"
             return {"outcome": outcome, "problem": error.message}
         return {"outcome": "passed", "problem": ""}
 

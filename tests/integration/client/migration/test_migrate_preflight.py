@@ -1,6 +1,8 @@
 """`holdfast migrate preflight` with a real Vault, database, directory and plugin."""
 
 import hashlib
+import socket
+import uuid
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing
@@ -77,7 +79,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
     directory = root / "plugins"
     plugins.install(directory, plugins.SECRETS)
     with (
-        postgres() as database,
+        postgres(tls=True) as database,
         slapd.slapd(tmp_path_factory.mktemp("slapd")) as ldap,
         issuer() as provider,
         raft_vault(settings=f'plugin_directory = "{directory}"') as vault,
@@ -138,6 +140,39 @@ def test_repeated_request_does_not_repeat_the_login(site: SimpleNamespace) -> No
     with site.running.client() as client:
         assert [client.logical.write(CONNECTION, data).data["outcome"] for _ in range(2)] == ["rejected"] * 2
     assert site.database.log().count('authentication failed for user "repeated"') == 1
+
+
+def try_database(site: SimpleNamespace, config: dict[str, object]) -> str:
+    data = {"node_id": "node-1", "attempt_id": uuid.uuid4().hex, "kind": "secret", "name": "database", "config": config}
+    with site.running.client() as client:
+        return client.logical.write(CONNECTION, data).data["outcome"]
+
+
+@pytest.mark.parametrize("option", ["", "sslmode=allow", "sslmode=require", "target_session_attrs=prefer-standby"])
+def test_rejected_password_is_sent_once_across_hosts_and_tls_modes(site: SimpleNamespace, option: str) -> None:
+    hosts = ",".join(f"127.0.0.1:{port}" for port in (*free_ports(1), site.database.port, site.database.port))
+    url = "postgresql://{{username}}:{{password}}@" + f"{hosts}/postgres?{option}"
+    config = site.database.config | {"connection_url": url}
+    username = uuid.uuid4().hex
+    assert try_database(site, config) == "passed"
+    assert try_database(site, config | {"username": username}) == "rejected"
+    assert site.database.log().count(f'authentication failed for user "{username}"') == 1
+
+
+@pytest.mark.exhaustive
+def test_default_sslmode_reaches_a_server_without_tls(site: SimpleNamespace) -> None:
+    with postgres() as plain:
+        assert try_database(site, plain.config | {"connection_url": plain.url.partition("?")[0]}) == "passed"
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(
+    ("plugin", "url"), [("postgresql", "postgresql://a:b@127.0.0.1:{}/c"), ("mysql", "a:b@tcp(127.0.0.1:{})/")]
+)
+def test_login_without_a_response_has_an_unknown_outcome(site: SimpleNamespace, plugin: str, url: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        config = {"plugin_name": f"{plugin}-database-plugin", "connection_url": url.format(silent.getsockname()[1])}
+        assert try_database(site, config) == "unknown"
 
 
 def test_plugin_that_cannot_start_and_older_protocol_are_named(site: SimpleNamespace) -> None:
