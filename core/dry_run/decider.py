@@ -191,7 +191,7 @@ def _to_request(question: Mapping[str, Any]) -> Request:
         token="assumed" if has_token else "",
         remote_address=address and (f"[{address}]:0" if ":" in address else f"{address}:0"),
         wrap_ttl_s=question["wrap_ttl_s"],
-        needs=read_forms.form_of(question["path"], is_head=is_head) if operation is Operation.READ else "",
+        needs=read_forms.form_of(question["path"], is_head=is_head) if operation in read_forms.OPERATIONS else "",
         lenient=True,
     )
 

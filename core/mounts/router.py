@@ -195,7 +195,7 @@ class Router:
         """Select the operation of a matched path and parse its parameters. Raises the same errors as `route`."""
         if request.needs in read_forms.FORMS:
             if vault_mode:
-                read_forms.check(request.needs, found)
+                read_forms.check(request.needs, request.operation, found)
         elif request.needs and request.needs != found.spec.serves:
             raise FailedPrecondition(
                 f"this call is for {request.needs}, which the mount does not provide: use the generic API"

@@ -37,8 +37,9 @@ RIGHTS: Sequence[Change] = (
     ),
     Change(
         "trailing slash",
-        "A read of `secret/data/app/` is a read of `secret/data/app`.",
-        "In KV and the cubbyhole it names a folder: the rule `secret/data/app/*` applies, and the status is 404.",
+        "A read or deletion of `secret/data/app/` applies to `secret/data/app`.",
+        "In KV and the cubbyhole it names a folder: the rule `secret/data/app/*` applies, a read gets 404, and a"
+        " deletion does nothing.",
     ),
     Change(
         "HEAD requests",

@@ -176,7 +176,9 @@ class VaultGateway:
         except NotFound as error:
             if error.details == NO_ROUTE:
                 return await self._serve_unrouted(parsed, call, error)
-            raise
+            if error.details != read_forms.DELETES_FOLDER:
+                raise
+            response = Response()
         except ShareRejected as error:
             if error.details.get("kind") != "repeated" or parsed.path != UNSEAL_PATH:
                 raise
@@ -239,7 +241,7 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> 
 
 def _with_read_form(parsed: VaultRequest, scope: Scope) -> VaultRequest:
     """Mark a request that has the method HEAD or a trailing slash."""
-    if parsed.operation is not Operation.READ or parsed.path in _UNCOUNTED or not VAULT_MODE.get():
+    if parsed.operation not in read_forms.OPERATIONS or parsed.path in _UNCOUNTED or not VAULT_MODE.get():
         return parsed
     form = read_forms.form_of(f"{parsed.path}/", is_head=scope["method"] == "HEAD")
     return msgspec.structs.replace(parsed, read_form=form)

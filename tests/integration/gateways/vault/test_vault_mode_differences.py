@@ -141,6 +141,15 @@ def test_read_with_a_trailing_slash_after_a_cached_read(api: Api, vault_mode: bo
     assert status(api, "GET", "secret/metadata/app/") == 200
 
 
+@pytest.mark.mode_difference("trailing slash")
+def test_deletion_with_a_trailing_slash(api: Api, vault_mode: bool) -> None:
+    for path in ("secret/data/folder", f"{enable(api, 'kv')}/folder", "cubbyhole/folder"):
+        api.write(path, data={"a": "b"})
+        assert status(api, "DELETE", f"{path}/") == (404 if vault_mode and "/data/" in path else 204)
+        assert status(api, "GET", path) == (200 if vault_mode else 404)
+    assert api.request("DELETE", "secret/data/folder/", token=create_reader(api, "secret/*")).status_code == 403
+
+
 @pytest.mark.mode_difference("invalid UTF-8")
 @pytest.mark.parametrize("values", [1, 5000], ids=["small", "parsed in a thread"])
 def test_body_with_invalid_bytes(api: Api, running: Running, vault_mode: bool, values: int) -> None:
