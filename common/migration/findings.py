@@ -1,4 +1,4 @@
-"""What an import, a verification or a rollback reports about one object."""
+"""What a rehearsal, a preflight, an import, a verification or a rollback reports."""
 
 from __future__ import annotations
 
@@ -24,7 +24,11 @@ class Severity(enum.StrEnum):
     OVERWRITTEN = "overwritten"
     """The rollback discards data that only Vault has."""
     FAILED = "failed"
-    """The rollback is incomplete."""
+    """The rollback is incomplete, or a rehearsal's import cannot finish."""
+    UNVERIFIED = "unverified"
+    """The rehearsal cannot tell. The operator must test it."""
+    ACCEPTED = "accepted"
+    """The operator has accepted a difference that the rehearsal found."""
 
 
 @dataclass(frozen=True, order=True)
@@ -34,10 +38,14 @@ class Finding:
     severity: Severity
     kind: str
     name: str
-    """Begins with the object's namespace and mount path."""
+    """An object's name begins with its namespace and mount path."""
     reason: str
     case: str = ""
-    """The value of the rollback's `-accept` that this finding needs, if any."""
+    """What accepts this finding, if anything: a value of the rollback's `-accept`, or a rehearsal's ID."""
+    fix: str = ""
+    count: int = 1
+    """The number of affected objects or requests."""
+    examples: tuple[str, ...] = ()
 
     def as_json(self) -> dict[str, str]:
         """Return the finding as an import prints and stores it."""

@@ -108,7 +108,7 @@ class Report:
             "writes": self.writes,
             "estimated_seconds": self.estimated_s if self.dry_run else None,
             "unaccepted": self.unaccepted,
-            "findings": [asdict(finding) for finding in sorted(self.findings)],
+            "findings": [finding.as_json() | {"case": finding.case} for finding in sorted(self.findings)],
         }
 
     def as_text(self) -> str:

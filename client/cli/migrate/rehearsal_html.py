@@ -9,7 +9,8 @@ import holdfast
 from holdfast.client.cli.migrate.snapshot_output import describe_origin
 from holdfast.client.cli.output import plain
 from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application
-from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, TITLES, Finding, Level, Report
+from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, LEVELS, TITLES, Report
+from holdfast.common.migration.findings import Finding, Severity
 
 _STYLE = """
 :root { color-scheme: light dark; --line: #8884; --good: #2e8b57; --bad: #d04437; --unsure: #c98a12; }
@@ -50,7 +51,7 @@ _PAGE = """<!doctype html>
 def as_html(report: Report) -> str:
     """Return the page."""
     checks = (f"<tr><td>{c.name}<td>{c.seconds:.1f} s<td>{_escape(c.summary)}</tr>\n" for c in report.checks)
-    sections = [_format_section(level, findings) for level in Level if (findings := report.select(level))]
+    sections = [_format_section(level, findings) for level in TITLES if (findings := report.select(level))]
     if report.unused_ids:
         sections.append(f"<h2>Accepted IDs that match nothing</h2>{_format_list(report.unused_ids)}")
     return _PAGE.format(
@@ -78,14 +79,14 @@ def _format_application(application: Application) -> str:
     return f"<tr><td><details><summary>{name}</summary>{details}</details><td>{'<td>'.join(cells)}</tr>\n"
 
 
-def _format_section(level: Level, findings: Sequence[Finding]) -> str:
+def _format_section(level: Severity, findings: Sequence[Finding]) -> str:
     articles = "\n".join(map(_format_finding, findings))
-    return f'<section class="{level}"><h2>{TITLES[level]} ({len(findings):,})</h2>\n{articles}</section>'
+    return f'<section class="{LEVELS[level]}"><h2>{TITLES[level]} ({len(findings):,})</h2>\n{articles}</section>'
 
 
 def _format_finding(finding: Finding) -> str:
-    parts = [f"<code>{finding.check} {finding.id}</code><h3>{_escape(finding.subject)}</h3>"]
-    parts.append(f"<p>{_escape(finding.problem)}</p>")
+    parts = [f"<code>{finding.kind} {finding.case}</code><h3>{_escape(finding.name)}</h3>"]
+    parts.append(f"<p>{_escape(finding.reason)}</p>")
     if finding.fix:
         parts.append(f"<p><b>What to do:</b> {_escape(finding.fix)}</p>")
     if finding.examples:

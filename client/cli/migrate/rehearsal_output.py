@@ -15,7 +15,8 @@ from holdfast.client.cli.migrate.snapshot_output import describe_origin
 from holdfast.client.cli.output import table, to_json
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.rehearsal.coverage import COLUMNS, Application, Status
-from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, TITLES, Finding, Level, Report
+from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, LEVELS, TITLES, Report
+from holdfast.common.migration.findings import Finding, Severity
 
 DIFFERENCES_FILE = "differences.txt"
 
@@ -38,10 +39,7 @@ def as_json(report: Report) -> dict[str, Any]:
             for path, (status, reason) in sorted(report.roles.items())
         ],
         "checks": [asdict(check) | {"seconds": round(check.seconds, 3)} for check in report.checks],
-        "findings": [
-            asdict(finding) | {"level": finding.level.value, "examples": list(finding.examples)}
-            for finding in report.select(*Level)
-        ],
+        "findings": [_describe_finding(finding) for finding in report.select(*TITLES)],
         "unused_accepted_ids": report.unused_ids,
     }
 
@@ -54,7 +52,7 @@ def as_text(report: Report, findings_max: int | None = LINES_MAX) -> str:
         _format_applications(report.applications, findings_max),
         table(("Check", "Time", "Examined"), rows),
         f"Accepted IDs that match nothing: {', '.join(report.unused_ids)}" if report.unused_ids else "",
-        *(_format_section(TITLES[level], report.select(level), findings_max) for level in reversed(Level)),
+        *(_format_section(TITLES[level], report.select(level), findings_max) for level in reversed(TITLES)),
         report.verdict,
     ]
     return "\n\n".join(filter(None, parts))
@@ -62,7 +60,7 @@ def as_text(report: Report, findings_max: int | None = LINES_MAX) -> str:
 
 def write_files(report: Report, folder: Path) -> None:
     """Write the report in every format. Raises LocalError."""
-    differences = [f"{_format_line(finding)}\n" for finding in report.select(Level.DIFFERENCE)]
+    differences = [f"{_format_line(finding)}\n" for finding in report.select(Severity.DIFFERENT)]
     files = {
         "report.html": as_html(report),
         "report.json": f"{to_json(as_json(report))}\n",
@@ -75,6 +73,19 @@ def write_files(report: Report, folder: Path) -> None:
             (folder / name).write_text(text, encoding="utf-8", errors="backslashreplace")
         except OSError as error:
             raise LocalError(f"cannot write {folder / name}: {error.strerror}.", field="report") from None
+
+
+def _describe_finding(finding: Finding) -> dict[str, Any]:
+    return {
+        "id": finding.case,
+        "check": finding.kind,
+        "level": LEVELS[finding.severity],
+        "subject": finding.name,
+        "problem": finding.reason,
+        "fix": finding.fix,
+        "count": finding.count,
+        "examples": list(finding.examples),
+    }
 
 
 def _describe_application(application: Application) -> dict[str, Any]:
@@ -110,7 +121,7 @@ def _format_section(title: str, findings: Sequence[Finding], findings_max: int |
             examples = finding.examples if findings_max is None else finding.examples[:EXAMPLES_MAX]
             more = ["..."] if examples and len(examples) < finding.count else []
             lines.append(f"      Affected: {finding.count:,}. {one_line(', '.join((*examples, *more)))}".rstrip())
-        if finding.fix and finding.level is not Level.ACCEPTED:
+        if finding.fix and finding.severity is not Severity.ACCEPTED:
             lines.append(f"      {one_line(finding.fix)}")
     if len(shown) < len(findings):
         lines.append(f"  and {len(findings) - len(shown):,} more (use -report or -format=json to list all)")
@@ -118,4 +129,4 @@ def _format_section(title: str, findings: Sequence[Finding], findings_max: int |
 
 
 def _format_line(finding: Finding) -> str:
-    return format_line(finding.id, finding.check, finding.subject, finding.problem)
+    return format_line(finding.case, finding.kind, finding.name, finding.reason)

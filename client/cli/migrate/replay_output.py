@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from holdfast.client.cli.migrate.output import LINES_MAX
 from holdfast.client.cli.output import plain
-from holdfast.client.migration.replay.report import ALLOWED, DENIED, UNKNOWN, UNSUPPORTED, Finding, Report
+from holdfast.client.migration.replay.report import ALLOWED, DENIED, UNKNOWN, UNSUPPORTED, Report, RequestGroup
 
 EXIT_INCOMPLETE, EXIT_DIFFERENT = 3, 4
 
@@ -48,7 +48,7 @@ def _escape(line: str) -> str:
     return plain(line).replace("\n", "\\n").replace("\t", "\\t")
 
 
-def _format_findings(title: str, findings: Sequence[Finding]) -> Iterator[str]:
+def _format_findings(title: str, findings: Sequence[RequestGroup]) -> Iterator[str]:
     if findings:
         yield f"{title}:"
     for application, group in itertools.groupby(findings[:LINES_MAX], lambda finding: finding.application):

@@ -8,12 +8,13 @@ from pathlib import Path
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import make_id
 from holdfast.client.migration.rehearsal.coverage import EXTERNAL, Coverage
-from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX, Finding, Level
+from holdfast.client.migration.rehearsal.report import EXAMPLES_MAX
 from holdfast.client.migration.replay.inventory import read_inventory
 from holdfast.client.migration.replay.report import Report
 from holdfast.client.migration.replay.run import replay
 from holdfast.client.migration.replay.sizes import SizeLimits
 from holdfast.client.sync import Client
+from holdfast.common.migration.findings import Finding, Severity
 
 REPLAY = "replay"
 
@@ -51,14 +52,14 @@ def check_logs(
         yield _unusable(error.message)
         return "stopped"
     for item in result.findings:
-        level = Level.UNVERIFIED if item.kind == "unknown" else Level.DIFFERENCE
+        level = Severity.UNVERIFIED if item.kind == "unknown" else Severity.DIFFERENT
         request = f"{item.operation} on {item.route}" if item.route else item.operation
         if not item.route.startswith(item.mount):
             request += f" in {item.mount}"
         problem = f"{_PROBLEMS[item.kind].format(request)}: {item.detail}"
         examples = item.paths[:EXAMPLES_MAX]
         yield Finding(
-            make_id(REPLAY, item.key), REPLAY, level, item.application, problem, item.fix, item.requests, examples
+            level, REPLAY, item.application, problem, make_id(REPLAY, item.key), item.fix, item.requests, examples
         )
     yield from _find_gaps(result)
     period = f", from {result.first_time} to {result.last_time}" if result.requests else ""
@@ -69,7 +70,7 @@ def _find_gaps(result: Report) -> Iterator[Finding]:
     if result.defect:  # a wrong file must not lead to the verdict "ready"
         yield _unusable(result.defect)
     for name in result.batch_applications:
-        yield Finding(make_id(REPLAY, name, _BATCH), REPLAY, Level.DIFFERENCE, name, _BATCH, _BATCH_FIX)
+        yield Finding(Severity.DIFFERENT, REPLAY, name, _BATCH, make_id(REPLAY, name, _BATCH), _BATCH_FIX)
     if result.unreadable_count:
         lines = [f"{item.file}, line {item.line}: {item.reason}" for item in result.unreadable[:EXAMPLES_MAX]]
         fix = "Their requests were not replayed. Check how the log was collected."
@@ -81,10 +82,10 @@ def _find_gaps(result: Report) -> Iterator[Finding]:
 
 def _unusable(problem: str) -> Finding:
     fix = "Rehearse again with a usable log, or without one."
-    return Finding(make_id(REPLAY, problem), REPLAY, Level.DIFFERENCE, "audit log", problem, fix)
+    return Finding(Severity.DIFFERENT, REPLAY, "audit log", problem, make_id(REPLAY, problem), fix)
 
 
 def _gap(subject: str, problem: str, fix: str, examples: Sequence[str] = (), count: int = 1) -> Finding:
     return Finding(
-        make_id(REPLAY, subject, problem), REPLAY, Level.UNVERIFIED, subject, problem, fix, count, tuple(examples)
+        Severity.UNVERIFIED, REPLAY, subject, problem, make_id(REPLAY, subject, problem), fix, count, tuple(examples)
     )

@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from holdfast.client.migration.accepted import make_id
-from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.migration.replay.dry_run import Decision, Question, decide
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.translators.auth.common import unix_time
 from holdfast.client.sync import Client
+from holdfast.common.migration.findings import Finding, Severity
 
 RENEWALS = "renewals"
 
@@ -78,13 +78,13 @@ def _compare(token: Token, decision: Decision) -> Finding | None:
     if decision.outcome == "unknown":
         if token.renews is False:
             return None
-        level, problem = Level.UNVERIFIED, f"the next renewal cannot be evaluated: {decision.detail}"
+        level, problem = Severity.UNVERIFIED, f"the next renewal cannot be evaluated: {decision.detail}"
         fix = "Renew one of these tokens at an imported cluster that is not activated. A plug-in needs activation."
     elif is_allowed and token.renews is False:
-        level, problem = Level.DIFFERENCE, "Holdfast would renew these tokens, and Vault would not"
+        level, problem = Severity.DIFFERENT, "Holdfast would renew these tokens, and Vault would not"
         fix = "Revoke them before the cutover."
     elif not is_allowed and token.renews is not False:
-        level = Level.DIFFERENCE
+        level = Severity.DIFFERENT
         problem = (
             f"Vault {'would' if token.renews else 'may'} renew these tokens, and Holdfast would not: {decision.detail}"
         )
@@ -92,7 +92,7 @@ def _compare(token: Token, decision: Decision) -> Finding | None:
     else:
         return None
     subject, examples = f"tokens of {token.origin}", (f"accessor {token.accessor}",)
-    return Finding(make_id(RENEWALS, subject, problem), RENEWALS, level, subject, problem, fix, 1, examples)
+    return Finding(level, RENEWALS, subject, problem, make_id(RENEWALS, subject, problem), fix, 1, examples)
 
 
 def read_tokens(namespace: Namespace) -> Iterator[Token]:

@@ -1,52 +1,33 @@
-"""The result of a rehearsal: the findings of all checks in one form, and the verdict."""
+"""The result of a rehearsal: the findings of all checks, and the verdict.
+
+A finding's `kind` is the name of its check, and its `case` is the ID that accepts it.
+"""
 
 from __future__ import annotations
 
-import enum
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 from holdfast.client.migration.rehearsal.coverage import Application, Outcome, Status
+from holdfast.common.migration.findings import Finding, Severity
 
 EXAMPLES_MAX = 5
 
-
-class Level(enum.StrEnum):
-    """How a finding affects the verdict, from the most to the least severe."""
-
-    BLOCKER = "blocker"
-    """The import cannot finish. This cannot be accepted."""
-    DIFFERENCE = "difference"
-    """Holdfast would not behave as Vault does. The verdict is "not ready" until it is fixed or accepted."""
-    UNVERIFIED = "unverified"
-    """The rehearsal cannot tell. The operator must test it."""
-    ACCEPTED = "accepted"
-    NOTE = "note"
-
-
 TITLES = {
-    Level.BLOCKER: "Problems that stop the import",
-    Level.DIFFERENCE: "Differences to fix or accept",
-    Level.UNVERIFIED: "Unverified",
-    Level.ACCEPTED: "Accepted differences",
-    Level.NOTE: "Notes",
+    Severity.FAILED: "Problems that stop the import",
+    Severity.DIFFERENT: "Differences to fix or accept",
+    Severity.UNVERIFIED: "Unverified",
+    Severity.ACCEPTED: "Accepted differences",
+    Severity.NOTE: "Notes",
 }
+"""The severities that a rehearsal uses, from the most to the least severe."""
 
-
-@dataclass(frozen=True)
-class Finding:
-    """One cause and the objects that it affects. No field contains a secret value."""
-
-    id: str
-    check: str
-    level: Level
-    subject: str
-    problem: str
-    fix: str = ""
-    count: int = 1
-    """The number of affected objects or requests."""
-    examples: tuple[str, ...] = ()
+LEVELS = {severity: severity.value for severity in TITLES} | {
+    Severity.FAILED: "blocker",
+    Severity.DIFFERENT: "difference",
+}
+"""Their names in the report's files."""
 
 
 @dataclass(frozen=True)
@@ -74,24 +55,24 @@ class Report:
     def add(self, findings: Iterable[Finding]) -> None:
         """Record findings. Those with the same ID become one."""
         for finding in findings:
-            if (first := self._findings.get(finding.id)) is not None:
+            if (first := self._findings.get(finding.case)) is not None:
                 examples = tuple(dict.fromkeys((*first.examples, *finding.examples)))[:EXAMPLES_MAX]
-                self._findings[finding.id] = replace(first, count=first.count + finding.count, examples=examples)
-            elif finding.id in self.accepted and finding.level is Level.DIFFERENCE:
-                self._findings[finding.id] = replace(finding, level=Level.ACCEPTED)
+                self._findings[finding.case] = replace(first, count=first.count + finding.count, examples=examples)
+            elif finding.case in self.accepted and finding.severity is Severity.DIFFERENT:
+                self._findings[finding.case] = replace(finding, severity=Severity.ACCEPTED)
             else:
-                self._findings[finding.id] = finding
+                self._findings[finding.case] = finding
 
-    def select(self, *levels: Level) -> list[Finding]:
+    def select(self, *levels: Severity) -> list[Finding]:
         """Return the findings of some levels, in the order of the levels and then of the checks."""
         order = {check.name: position for position, check in enumerate(self.checks)}
-        chosen = (finding for finding in self._findings.values() if finding.level in levels)
-        return sorted(chosen, key=lambda f: (levels.index(f.level), order.get(f.check, 0), f.subject, f.id))
+        chosen = (finding for finding in self._findings.values() if finding.severity in levels)
+        return sorted(chosen, key=lambda f: (levels.index(f.severity), order.get(f.kind, 0), f.name, f.case))
 
     @property
     def is_ready(self) -> bool:
         """Whether the import finishes, and every difference is accepted."""
-        return not self.select(Level.BLOCKER, Level.DIFFERENCE)
+        return not self.select(Severity.FAILED, Severity.DIFFERENT)
 
     @property
     def unused_ids(self) -> list[str]:
@@ -102,7 +83,8 @@ class Report:
     def verdict(self) -> str:
         """The conclusion, and how much it rests on."""
         blockers, differences, unverified, accepted = (
-            len(self.select(level)) for level in (Level.BLOCKER, Level.DIFFERENCE, Level.UNVERIFIED, Level.ACCEPTED)
+            len(self.select(level))
+            for level in (Severity.FAILED, Severity.DIFFERENT, Severity.UNVERIFIED, Severity.ACCEPTED)
         )
         if blockers:
             return "Not ready: the import cannot finish, so the remaining checks did not run."

@@ -13,7 +13,7 @@ from holdfast.client.migration.rehearsal.coverage import Coverage
 from holdfast.client.migration.rehearsal.execution.run import EXECUTION, execute
 from holdfast.client.migration.rehearsal.node import ThrowawayNode
 from holdfast.client.migration.rehearsal.renewals import RENEWALS, check_renewals
-from holdfast.client.migration.rehearsal.report import Check, Finding, Level, Report
+from holdfast.client.migration.rehearsal.report import Check, Report
 from holdfast.client.migration.rehearsal.setup_checks import (
     CONFIGURATION,
     MOUNTS,
@@ -27,12 +27,11 @@ from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import SnapshotError
 from holdfast.client.migration.snapshot.layout import read_namespaces
 from holdfast.client.migration.snapshot.records import Records
-from holdfast.client.migration.snapshot.report import Finding as ImportFinding
-from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.snapshot.seals import SealConfig
 from holdfast.client.migration.snapshot.translators.catalog import FILE_KIND
 from holdfast.client.migration.snapshot.translators.oidc import read_api_addr
 from holdfast.client.migration.verification.checks import verify_snapshot
+from holdfast.common.migration.findings import Finding, Severity
 from holdfast.common.migration.notes import STRICTER_THAN_VAULT
 from holdfast.proto.errors import FailedPrecondition
 
@@ -71,7 +70,7 @@ def rehearse(
 
     run(CONFIGURATION, _check_configuration(barrier, node))
     run(IMPORT, _import(barrier, node, progress))
-    if report.select(Level.BLOCKER):
+    if report.select(Severity.FAILED):
         return report
     namespaces = read_namespaces(Records.open(barrier))
     run(VERIFICATION, _verify(barrier, node, progress))
@@ -109,7 +108,7 @@ def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) 
         result = importer.run_import(node.client, barrier, plan, _CONCURRENCY, progress)
     except (SnapshotError, FailedPrecondition) as error:
         fix = "Correct it in Vault, and rehearse with a new snapshot."
-        yield Finding(accepted.make_id(IMPORT, error.message), IMPORT, Level.BLOCKER, "snapshot", error.message, fix)
+        yield Finding(Severity.FAILED, IMPORT, "snapshot", error.message, accepted.make_id(IMPORT, error.message), fix)
         return "stopped"
     # Without the plugins' files, `check_mounts` reports what uses them.
     yield from (
@@ -118,13 +117,13 @@ def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) 
     return f"objects: {result.imported.total():,}"
 
 
-def _from_import(finding: ImportFinding) -> Finding:
+def _from_import(finding: Finding) -> Finding:
     is_note = finding.severity is Severity.NOTE and not finding.reason.startswith(STRICTER_THAN_VAULT)
-    level = Level.NOTE if is_note else Level.DIFFERENCE
+    level = Severity.NOTE if is_note else Severity.DIFFERENT
     name = accepted.stable_name(finding)
     subject, fix = f"{finding.kind} {name}".strip(), _IMPORT_FIXES[finding.severity]
     examples = () if name == finding.name else (finding.name,)
-    return Finding(accepted.finding_id(finding), IMPORT, level, subject, finding.reason, fix, 1, examples)
+    return Finding(level, IMPORT, subject, finding.reason, accepted.finding_id(finding), fix, 1, examples)
 
 
 def _verify(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) -> _Check:
@@ -132,5 +131,5 @@ def _verify(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) 
     fix = "The import's report does not explain this. Read the object in Vault, and write it again after the cutover."
     for item in result.differences:
         subject = f"{item.kind} {item.name}"
-        yield Finding(accepted.difference_id(item), VERIFICATION, Level.DIFFERENCE, subject, item.reason, fix)
+        yield Finding(Severity.DIFFERENT, VERIFICATION, subject, item.reason, accepted.difference_id(item), fix)
     return f"objects compared with the snapshot: {result.compared.total():,}"

@@ -8,10 +8,10 @@ from contextlib import suppress
 
 from holdfast.client.migration.accepted import make_id
 from holdfast.client.migration.rehearsal.node import ThrowawayNode
-from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.migration.snapshot import registry
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
+from holdfast.common.migration.findings import Finding, Severity
 
 CONFIGURATION, MOUNTS = "configuration", "mounts"
 
@@ -24,19 +24,19 @@ def check_configuration(node: ThrowawayNode, seal_type: str) -> Iterator[Finding
     """Yield the notes about Vault's configuration. seal_type: that of the snapshot."""
     if not node.has_vault_config:
         problem = "no configuration was given, so the node has the default TTLs"
-        yield Finding(make_id(CONFIGURATION), CONFIGURATION, Level.UNVERIFIED, "vault.hcl", problem, "Pass -config.")
+        yield Finding(Severity.UNVERIFIED, CONFIGURATION, "vault.hcl", problem, make_id(CONFIGURATION), "Pass -config.")
     for note in node.notes:
-        level = Level.DIFFERENCE if note.severity == "error" else Level.NOTE
+        level = Severity.DIFFERENT if note.severity == "error" else Severity.NOTE
         fix = "`holdfastd config convert` rejects the file until you change this." if note.severity == "error" else ""
         yield Finding(
-            make_id(CONFIGURATION, note.setting, note.text), CONFIGURATION, level, note.setting, note.text, fix
+            level, CONFIGURATION, note.setting, note.text, make_id(CONFIGURATION, note.setting, note.text), fix
         )
     for provider in node.seals:
         if provider != seal_type:
             problem = f"the snapshot has a {seal_type} seal, so the key of this seal was not tested"
             fix = "Check that the file belongs to this Vault. `holdfast operator init` tests the key."
             subject = f'seal "{provider}"'
-            yield Finding(make_id(CONFIGURATION, subject), CONFIGURATION, Level.UNVERIFIED, subject, problem, fix)
+            yield Finding(Severity.UNVERIFIED, CONFIGURATION, subject, problem, make_id(CONFIGURATION, subject), fix)
 
 
 def check_mounts(namespaces: Sequence[Namespace], counts: Counter[str]) -> Iterator[Finding]:
@@ -48,12 +48,14 @@ def check_mounts(namespaces: Sequence[Namespace], counts: Counter[str]) -> Itera
                 f"namespace {namespace.path}",
                 "it is locked, so its tokens and templates were not checked",
             )
-            yield Finding(make_id(MOUNTS, subject), MOUNTS, Level.UNVERIFIED, subject, problem, "Unlock it in OpenBao.")
+            yield Finding(
+                Severity.UNVERIFIED, MOUNTS, subject, problem, make_id(MOUNTS, subject), "Unlock it in OpenBao."
+            )
         counts["mounts and audit devices"] += len(namespace.mounts)
         for mount in namespace.mounts:
             for name, problem, fix in _find_unverified(mount, catalog):
                 subject = namespace.path + mount.api_path + name
-                yield Finding(make_id(MOUNTS, subject), MOUNTS, Level.UNVERIFIED, subject, problem, fix)
+                yield Finding(Severity.UNVERIFIED, MOUNTS, subject, problem, make_id(MOUNTS, subject), fix)
 
 
 def is_locked(namespace: Namespace, namespaces: Sequence[Namespace]) -> bool:

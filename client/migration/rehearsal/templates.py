@@ -15,7 +15,6 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from holdfast.client.migration.accepted import difference_id, make_id
-from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.migration.replay.dry_run import Decision, Question, decide
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Namespace, rejects_slashes_in_templates
@@ -24,6 +23,7 @@ from holdfast.client.migration.verification.capabilities import describe_lost_gr
 from holdfast.client.migration.verification.stored import read_identities
 from holdfast.client.sync import Client
 from holdfast.common.hcl import Body, HclError, Value, parse
+from holdfast.common.migration.findings import Finding, Severity
 from holdfast.proto.errors import InvalidArgument
 
 TEMPLATES = "templates"
@@ -119,7 +119,7 @@ def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, dec
         f" Holdfast's reason: {decision.detail or 'the rule does not match'}."
     )
     example = f"{entity.name} (identity/entity/id/{entity.id})"
-    return Finding(id_, TEMPLATES, Level.DIFFERENCE, subject, problem, fix, 1, (example,))
+    return Finding(Severity.DIFFERENT, TEMPLATES, subject, problem, id_, fix, 1, (example,))
 
 
 def _read_rules(records: Records) -> dict[Rule, list[str]]:

@@ -12,7 +12,7 @@ from holdfast.client.migration.replay.dry_run import Decision
 from holdfast.client.migration.replay.entries import Entry, Verdict
 from holdfast.client.migration.replay.fixes import suggest_fix
 from holdfast.client.migration.replay.inventory import Inventory
-from holdfast.client.migration.replay.report import ALLOWED, DENIED, KINDS, UNKNOWN, UNSUPPORTED, Finding, Report
+from holdfast.client.migration.replay.report import ALLOWED, DENIED, KINDS, UNKNOWN, UNSUPPORTED, Report, RequestGroup
 from holdfast.client.migration.replay.roles import find_used_role
 
 GROUPS_MAX = 20_000
@@ -139,7 +139,7 @@ class Comparison:
                 heading = own._replace(kind=UNKNOWN, cause="changed", rule="", detail=detail, fix=fix)
             merged.setdefault(heading, _Requests(requests.first, requests.last)).add(requests)
         self._report.findings = [
-            Finding(
+            RequestGroup(
                 **heading._asdict(),
                 requests=requests.count,
                 paths=tuple(requests.paths),

@@ -12,7 +12,7 @@ UNREADABLE_MAX = 100
 
 
 @dataclass(frozen=True, kw_only=True)
-class Finding:
+class RequestGroup:
     """The requests of one application that have another result than in Vault, for one cause."""
 
     kind: str
@@ -54,7 +54,7 @@ class Unreadable:
 class Report:
     """The findings of a replay, and how much it covered."""
 
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[RequestGroup] = field(default_factory=list)
     entries: int = 0
     requests: int = 0
     """A request usually has two entries. It counts as `same`, as `not_compared`, or in one finding."""
@@ -91,12 +91,12 @@ class Report:
         return ""
 
     @property
-    def differences(self) -> list[Finding]:
+    def differences(self) -> list[RequestGroup]:
         """The findings that are certain."""
         return [finding for finding in self.findings if finding.kind != UNKNOWN]
 
     @property
-    def unknowns(self) -> list[Finding]:
+    def unknowns(self) -> list[RequestGroup]:
         """The findings about requests whose result cannot be determined."""
         return [finding for finding in self.findings if finding.kind == UNKNOWN]
 

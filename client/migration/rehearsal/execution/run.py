@@ -14,9 +14,9 @@ from holdfast.client.migration.rehearsal.coverage import Coverage, Outcome, Stat
 from holdfast.client.migration.rehearsal.execution import keys, pki, ssh, tokens
 from holdfast.client.migration.rehearsal.execution.api import Api, Rejected
 from holdfast.client.migration.rehearsal.execution.trial import Mismatch, Skipped, SystemSettings, Trial
-from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Namespace
+from holdfast.common.migration.findings import Finding, Severity
 
 EXECUTION = "execution"
 
@@ -57,7 +57,7 @@ def execute(
         else:
             outcome = Outcome(Status.DIFFERENT, mismatches[0].problem) if mismatches else Outcome(Status.EXECUTED)
             for aspect, problem in mismatches:
-                yield Finding(make_id(EXECUTION, path, aspect), EXECUTION, Level.DIFFERENCE, path, problem, _FIX)
+                yield Finding(Severity.DIFFERENT, EXECUTION, path, problem, make_id(EXECUTION, path, aspect), _FIX)
         coverage.roles[path] = outcome
         counts[outcome.status] += 1
         if outcome.status is Status.NOT_COVERED and kind.use is not pki.use_issuer:  # a chain has CAs without keys
@@ -65,7 +65,7 @@ def execute(
             fix = "Test the applications that use them."
             subject = trial.prefix + kind.served_at
             yield Finding(
-                make_id(EXECUTION, subject, problem), EXECUTION, Level.UNVERIFIED, subject, problem, fix, 1, (path,)
+                Severity.UNVERIFIED, EXECUTION, subject, problem, make_id(EXECUTION, subject, problem), fix, 1, (path,)
             )
     for path in coverage.secrets:
         coverage.secrets[path] = _read_secret(api, path)

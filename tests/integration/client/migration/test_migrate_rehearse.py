@@ -260,8 +260,8 @@ def test_aborted_import_cannot_be_accepted() -> None:
     source.put("sys/policy-egp/hours", {"Raw": "main = rule { true }"})
     with open_generated(source) as barrier, throwaway_node(find_holdfastd(), None) as node:
         first = run.rehearse(barrier, node, (), frozenset(), print)
-        [blocker] = first.select(run.Level.BLOCKER)
-        assert not run.rehearse(barrier, node, (), frozenset([blocker.id]), print).is_ready
+        [blocker] = first.select(run.Severity.FAILED)
+        assert not run.rehearse(barrier, node, (), frozenset([blocker.case]), print).is_ready
 
 
 @pytest.mark.exhaustive

@@ -24,8 +24,8 @@ from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.migration.rehearsal.coverage import Coverage
 from holdfast.client.migration.rehearsal.logs import check_logs
-from holdfast.client.migration.rehearsal.report import Finding, Level
 from holdfast.client.sync import Client
+from holdfast.common.migration.findings import Finding, Severity
 
 pytestmark = pytest.mark.slow
 
@@ -80,7 +80,7 @@ class Estate:
         return [
             item
             for item in check_logs(self.client, [log], lambda _: None, Coverage(), None)
-            if item.level is Level.DIFFERENCE
+            if item.severity is Severity.DIFFERENT
         ]
 
     @contextlib.contextmanager
@@ -350,14 +350,14 @@ def test_an_inconclusive_log_does_not_pass(
     log.write_text(log.read_text() + "truncated\n" * damaged)
     assert defect in estate.replay(log, code=3)["defect"]
     [difference] = estate.rehearse(log)
-    assert defect in difference.problem
+    assert defect in difference.reason
 
 
 def test_applications_with_batch_tokens_are_reported(estate: Estate) -> None:
     named = estate.replay(code=3)["batch_applications"]
     assert "jwt ci" in named
     assert "approle daemon" not in named
-    assert [difference.subject for difference in estate.rehearse(estate.logs[0])] == named
+    assert [difference.name for difference in estate.rehearse(estate.logs[0])] == named
 
 
 def test_differences_are_distinct_per_mount_and_rule(estate: Estate, tmp_path: Path) -> None:
@@ -365,5 +365,5 @@ def test_differences_are_distinct_per_mount_and_rule(estate: Estate, tmp_path: P
     log = _write_log(tmp_path / "audit.log", *requests, token_policies=["monitor"])
     rules = _rule("kv/data/a", ["deny"]) + _rule("kv/data/b", ["deny"])
     with estate.policy("monitor", rules):
-        differences = [item for item in estate.rehearse(log) if item.subject == "legacy"]
-    assert len({item.id for item in differences}) == 4
+        differences = [item for item in estate.rehearse(log) if item.name == "legacy"]
+    assert len({item.case for item in differences}) == 4

@@ -169,7 +169,7 @@ def test_other_lifetimes_issuers_chains_and_keys_are_differences(rehearsal: Simp
     api.send("POST", "auth/approle/role/app", {"token_policies": "admin"})
     api.send("POST", "auth/userpass/users/ann", {"token_ttl": "1h"})
     api.send("POST", "identity/oidc/config", {"issuer": "https://other.example"})
-    found = {item.subject: item.problem for item in execute(api, rehearsal.system, rehearsal.namespaces, Coverage())}
+    found = {item.name: item.reason for item in execute(api, rehearsal.system, rehearsal.namespaces, Coverage())}
     expected = {
         "pki/roles/any": "lasts 800.0 hours, but 768.0 hours",
         "pki/roles/glob": "rejects",

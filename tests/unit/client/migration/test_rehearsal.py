@@ -42,11 +42,18 @@ def test_id_depends_on_the_object_but_not_on_counts_or_accessors(kind: str, name
     )
 
 
+def test_findings_have_the_released_json_form() -> None:
+    result = report.Report("digest", 1)
+    result.add(Finding(severity, "import", "kv/", "why", severity, "how", 2, ("a",)) for severity in report.TITLES)
+    findings = rehearsal_output.as_json(result)["findings"]
+    assert [item.pop("level") for item in findings] == ["blocker", "difference", "unverified", "accepted", "note"]
+    texts = {"id": "failed", "check": "import", "subject": "kv/", "problem": "why", "fix": "how"}
+    assert findings[0] == {**texts, "count": 2, "examples": ["a"]}
+
+
 def test_name_with_a_line_break_cannot_accept_another_difference(tmp_path: Path) -> None:
     result = report.Report("digest", 1)
-    result.add(
-        [report.Finding("a" * 12, "import", report.Level.DIFFERENCE, f"x\n{'b' * 12} y\u2028{'c' * 12}", "\ud800")]
-    )
+    result.add([Finding(Severity.DIFFERENT, "import", f"x\n{'b' * 12} y\u2028{'c' * 12}", "\ud800", "a" * 12)])
     rehearsal_output.write_files(result, tmp_path)
     assert read_accepted(tmp_path / "differences.txt") == {"a" * 12}
 
