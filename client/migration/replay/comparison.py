@@ -23,6 +23,8 @@ _BUILT_IN = ("sys/", "identity/", "cubbyhole/")
 _AFTER_AUTHORIZATION = ("renewal", "external", "certificate")
 _RENEWALS = ("auth/token/renew-self", "auth/token/renew-accessor")
 _IDENTITY_TOKEN = "identity/oidc/token/"  # noqa: S105 - a path
+_DEVICE_TEST = "sys/audit/test"
+"""The path of the entry that Vault itself writes to a new audit device."""
 
 
 class Observation(NamedTuple):
@@ -122,7 +124,7 @@ class Comparison:
     def skip(self, entry: Entry) -> None:
         """Count a request that cannot be compared."""
         self._report.not_compared += 1
-        if self._observe is not None:
+        if self._observe is not None and (entry.is_response or entry.call.path != _DEVICE_TEST):
             detail = "the log lacks its credential or Vault's decision"
             self._observe(Observation(_name_application(entry), entry, Decision(UNKNOWN), kind=UNKNOWN, detail=detail))
 

@@ -51,6 +51,15 @@ def test_findings_have_the_released_json_form() -> None:
     assert findings[0] == {**texts, "count": 2, "examples": ["a"]}
 
 
+def test_first_entry_of_an_audit_device_is_not_an_application() -> None:
+    seen = []
+    comparison = Comparison(Inventory(), Changes(datetime.now(UTC)), Report(), seen.append)
+    for path in ("sys/audit/test", "kv/a"):
+        logged = {"type": "request", "time": "2026-01-01T00:00:00Z", "request": {"operation": "update", "path": path}}
+        comparison.skip(parse_entry(logged, Inventory()))
+    assert [observation.entry.call.path for observation in seen] == ["kv/a"]
+
+
 def test_name_with_a_line_break_cannot_accept_another_difference(tmp_path: Path) -> None:
     result = report.Report("digest", 1)
     result.add([Finding(Severity.DIFFERENT, "import", f"x\n{'b' * 12} y\u2028{'c' * 12}", "\ud800", "a" * 12)])
