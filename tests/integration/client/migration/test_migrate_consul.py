@@ -140,6 +140,7 @@ def test_production_configuration_there_and_back(tmp_path: Path, kms_seal: str, 
 
         holdfast = Holdfast(running, **vault.environment, **consul.environment)
         assert "Ready" in holdfast(f"migrate rehearse -config={vault.config_file} {file} {log}")
+        assert "Passed" in holdfast(f"migrate preflight -seal-config={vault.config_file} {file}")
         holdfast(f"migrate vault-snapshot -verify -seal-config={vault.config_file} {file}")
         vault.shut_down()
         holdfast("migrate activate -yes")
