@@ -44,7 +44,12 @@ MUTANTS = (
     Mutant(
         "rollback_rewrites_untouched_policies",
         "requests that Vault allowed before the cutover are denied",
-        Edit("server/rollback/policies.py", "_find_new_bypasses", "closed & new", "closed"),
+        Edit(
+            "server/rollback/policies.py",
+            "_find_new_bypasses",
+            "closed & new, remaining & new",
+            "closed, remaining & new",
+        ),
         _test("test_rollback_records", "only_new_policy_rules_gain_denials"),
     ),
     Mutant(
@@ -102,7 +107,12 @@ MUTANTS = (
     Mutant(
         "rollback_ignores_ocsp_responses",
         "Vault vouches for a revoked certificate",
-        Edit("server/rollback/ocsp_responses.py", "compare_ocsp", "status is _GOOD", "False"),
+        Edit(
+            "server/rollback/ocsp_responses.py",
+            "compare_ocsp",
+            "status is not (_REVOKED if certificate.revoked else _GOOD)",
+            "False",
+        ),
         _test("test_rollback_crls", "rollback_completes_only_when_the_crls_list_all_revocations"),
     ),
     Mutant(
