@@ -119,6 +119,9 @@ class Comparison:
             self._record(entry, decision, difference)
         if self._observe is not None:
             seen = Observation(_name_application(entry), entry, decision, role or _find_identity_role(entry))
+            may_deny = decision.outcome in (DENIED, UNKNOWN) and decision.cause not in _AFTER_AUTHORIZATION
+            if may_deny and entry.verdict is Verdict.FAILED:  # no finding, because it fails either way
+                seen = seen._replace(kind=decision.outcome, detail=f"it failed in Vault, and {decision.detail}")
             self._observe(seen._replace(kind=difference.kind, detail=difference.detail) if difference else seen)
 
     def skip(self, entry: Entry) -> None:

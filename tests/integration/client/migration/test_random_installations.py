@@ -52,7 +52,8 @@ def find_statuses(report: dict[str, Any], sent: Sent) -> set[str]:
         for application in report["applications"]
         if sent.application in application["name"]
         for group in application["requests"]
-        if group["operation"] in _OPERATIONS[sent.method]
+        if "batch token" not in group["reason"]  # these applications log in again, so that predicts nothing
+        and group["operation"] in _OPERATIONS[sent.method]
         and sent.path.rstrip("/") in (path.rstrip("/") for path in group["paths"])
     }
 
@@ -149,6 +150,7 @@ def test_rehearsal_predicts_the_cutover_and_rollback_keeps_revocations(seed: int
         ),
     ]
     if problems:
+        print(*problems, sep="\n", flush=True)  # a long run shows them before it ends
         pytest.fail("\n".join(problems), pytrace=False)
     assert counts.total() >= len(recorded), "the report omits requests"
     assert counts["not_covered"] <= NOT_COVERED_MAX * len(recorded)

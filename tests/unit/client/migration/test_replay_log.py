@@ -20,6 +20,7 @@ from support.prerequisites import require
 
 from holdfast.client.migration.replay import decisions, lines, pairs
 from holdfast.client.migration.replay.changes import Changes, Subject
+from holdfast.client.migration.replay.comparison import Comparison, Observation
 from holdfast.client.migration.replay.dry_run import UNKNOWN, Decision, Question
 from holdfast.client.migration.replay.entries import Entry, Verdict, parse_entry
 from holdfast.client.migration.replay.inventory import Inventory
@@ -226,3 +227,14 @@ def test_each_folder_of_roles_can_be_listed() -> None:
             assert any("LIST**" in text for text in sections if text.partition("\n")[0].strip("`/") == heading), heading
             checked += 1
     assert checked > 20
+
+
+@pytest.mark.parametrize(("outcome", "kind"), [("allowed", ""), ("denied", "denied"), ("unknown", "unknown")])
+def test_denial_of_a_request_that_failed_in_vault_is_observed_without_a_finding(outcome: str, kind: str) -> None:
+    report = Report()
+    seen: list[Observation] = []
+    comparison = Comparison(INVENTORY, Changes(datetime.now(UTC)), report, seen.append)
+    comparison.add(entry()._replace(verdict=Verdict.FAILED), Decision(outcome))
+    comparison.finish()
+    assert [one.kind for one in seen] == [kind]
+    assert not report.findings
