@@ -72,6 +72,11 @@ async def has_known_connection(area: Area, path: str) -> bool:
     return False
 
 
+def _convert_gcp_config(read: Data) -> Data:
+    """Add the default aliases, which Vault's read omits."""
+    return {"iam_alias": "role_id", "gce_alias": "role_id"} | read
+
+
 def _convert_gcp_role(read: Data) -> Data:
     unused = ("allow_gce_inference", "max_jwt_exp") if read["type"] == "gce" else ()
     labels = [f"{name}:{value}" for name, value in (read.get("bound_labels") or {}).items()]
@@ -142,7 +147,7 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
     "auth/aws/config/client": {"credentials": _stored("secret_key")},
     "auth/aws/role/": {"convert": _convert_aws_role, "assigned": ("role_id",)},
     "auth/azure/config": {"credentials": _stored("client_secret"), "convert": _with_delays_in_seconds},
-    "auth/gcp/config": {"credentials": _stored("credentials")},
+    "auth/gcp/config": {"credentials": _stored("credentials"), "convert": _convert_gcp_config},
     "auth/gcp/role/": {"convert": _convert_gcp_role, "assigned": ("role_id",)},
     "auth/jwt/config": {"credentials": _JWT},
     "auth/kerberos/config": {"credentials": _stored("keytab")},
