@@ -45,6 +45,19 @@ def choose_paths(pattern: str, attributes: Mapping[str, str]) -> list[str]:
     return [path for path in paths if path and "," not in path and "//" not in path]
 
 
+def match_by_wildcard_value(pattern: str, attributes: Mapping[str, str], paths: Iterable[str]) -> list[str]:
+    """Return the paths that a template matches in Vault, if one of its values has a wildcard. Holdfast grants none."""
+    values = [attributes.get(directive) for directive in _DIRECTIVE.findall(pattern)]
+    if None in values or not any(set(value or "") & set("+*") for value in values):
+        return []
+    rendered = _DIRECTIVE.sub(lambda directive: attributes[directive[1]], pattern).lstrip("/")
+    segments = ["[^/]*" if segment == "+" else re.escape(segment) for segment in rendered.removesuffix("*").split("/")]
+    expression = "/".join(segments) + (
+        ".*" if rendered.endswith("*") else "/?"
+    )  # a list also matches without its slash
+    return [path for path in paths if re.fullmatch(expression, path)]
+
+
 def describe_lost_grant(policy: str, pattern: str) -> Finding:
     """Return the difference for a templated rule. The rehearsal and the cutover find it in different ways."""
     problem = f'the rule "{pattern}" grants access to some entities in Vault, but not in Holdfast'

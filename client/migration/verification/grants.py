@@ -65,7 +65,9 @@ class _Grants:
             explained = {path for path in reduced if found[path] == capabilities.DENIED}
         reduced -= explained
         for (policy, pattern), own in paths.items():
-            if "{{" in pattern and (lost := reduced.intersection(own)):
+            if "{{" not in pattern:
+                continue
+            if lost := reduced & {*own, *capabilities.match_by_wildcard_value(pattern, attributes, reduced)}:
                 self.lost_templates.add((policy, pattern))
                 explained |= lost
         return {**found, **{path: source[path] for path in explained}}
