@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from itertools import repeat
 from typing import TypeVar
 
 from holdfast.storage.barrier import Barrier
@@ -36,7 +38,7 @@ class BulkView:
 
         parse: as for `Transaction.parsed`. The two do not share results, because these lack a revision.
         """
-        found = {path: self._cache.find((self._prefix, path, parse)) for path in paths}
+        found = {path: self._cache.find((self._prefix, path, parse)) for path in dict.fromkeys(paths)}
         if None in found.values():
             found |= await self._load([path for path, cached in found.items() if cached is None], parse)
         self._used += filter(None, found.values())
@@ -44,8 +46,11 @@ class BulkView:
 
     async def get(self, paths: Sequence[str]) -> list[bytes | None]:
         """Return records that change only together with one that `parsed` has returned. They are cached encrypted."""
-        keys = [self._barrier.physical(self._prefix + path) for path in paths]
-        return self._decrypt(keys, await self._cache.sealed(keys, self._reader.values, RECORD_BYTES_MAX))
+        uses = Counter(paths)
+        keys = [self._barrier.physical(self._prefix + path) for path in uses]
+        stored = await self._cache.sealed(keys, self._reader.values, RECORD_BYTES_MAX)
+        records = dict(zip(uses, self._decrypt(keys, stored, uses.values()), strict=True))
+        return [*map(records.get, paths)]
 
     @property
     def is_unchanged(self) -> bool:
@@ -59,7 +64,9 @@ class BulkView:
         stored = await self._reader.values(keys)
         parsed_bytes = getattr(parse, "cached_bytes", PARSED_BYTES)
         loaded = {}
-        for path, watch, sealed, record in zip(paths, watches, stored, self._decrypt(keys, stored), strict=True):
+        for path, watch, sealed, record in zip(
+            paths, watches, stored, self._decrypt(keys, stored, repeat(1)), strict=True
+        ):
             name = self._prefix, path, parse
             if record is None and sealed is not None:
                 if len(sealed) > RECORD_BYTES_MAX:
@@ -71,12 +78,15 @@ class BulkView:
                 cache.keep(name, loaded[path])
         return loaded
 
-    def _decrypt(self, keys: Sequence[bytes], stored: Sequence[bytes | None]) -> list[bytes | None]:
+    def _decrypt(
+        self, keys: Sequence[bytes], stored: Sequence[bytes | None], uses: Iterable[int]
+    ) -> list[bytes | None]:
+        """Decrypt the records that fit the budget. uses: the number of reads that will process each."""
         affordable: list[bytes | None] = []
-        for sealed in stored:
-            if not sealed or len(sealed) > RECORD_BYTES_MAX or len(sealed) > self._bytes_left:
+        for sealed, count in zip(stored, uses, strict=False):
+            if not sealed or len(sealed) > RECORD_BYTES_MAX or count * len(sealed) > self._bytes_left:
                 affordable.append(None)
             else:
                 affordable.append(sealed)
-                self._bytes_left -= len(sealed)
+                self._bytes_left -= count * len(sealed)
         return self._barrier.decrypt_all(keys, affordable)

@@ -24,7 +24,8 @@ _ADVICE = "restore this node's data from its peers or from a snapshot"
 
 def encrypt_segment(cipher: AESSIV, parent_key: bytes, name: str) -> bytes:
     """Encrypt the path component `name` (1 to 512 bytes of UTF-8) below `parent_key`, and prefix it with its length."""
-    return keys.frame(cipher.encrypt(name.encode(), [parent_key]))
+    ciphertext = cipher.encrypt(name.encode(), [parent_key])
+    return len(ciphertext).to_bytes(2, "big") + ciphertext  # `keys.frame`, for a length that is known to be valid
 
 
 def decrypt_segment(cipher: AESSIV, parent_key: bytes, segment: bytes) -> str:

@@ -45,6 +45,11 @@ class _Allowed(Redacted, frozen=True):
     for_engine: BatchedRead
 
 
+_Grant = tuple[Session, SharedDecision, BatchRoute]
+
+_Grants = dict[tuple[str, ...], _Grant]
+"""What one pass over a batch has found, for a client that repeats a read. No write is applied during a pass."""
+
 _Served = list[tuple[_Allowed, Response]]
 
 
@@ -56,9 +61,10 @@ class BatchReader:
     decisions: DecisionCache
     router: Router
 
-    def accepts(self, request: Request) -> bool:
-        """Return whether `read` is likely to serve a request. This grants nothing, and needs no read barrier."""
-        return self._find_grant(request, LONG_AGO) is not None
+    def select(self, requests: Mapping[int, Request]) -> dict[int, Request]:
+        """Return the requests that `read` is likely to serve. This grants nothing, and needs no read barrier."""
+        known: _Grants = {}
+        return {index: request for index, request in requests.items() if self._find_grant(request, LONG_AGO, known)}
 
     async def read(self, requests: Mapping[int, Request], audit: BatchAudit) -> dict[int, Response]:
         """Return the responses of the reads that can be served here, by index, and add their entries to `audit`."""
@@ -76,8 +82,9 @@ class BatchReader:
     def _check(self, requests: Mapping[int, Request], now: datetime) -> list[_Allowed]:
         """Return the well-formed reads whose token is valid and whose decision is cached."""
         allowed = []
+        known: _Grants = {}
         for index, request in requests.items():
-            if (grant := self._find_grant(request, now)) is None:
+            if (grant := self._find_grant(request, now, known)) is None:
                 continue
             session, decision, route = grant
             parameters = route.defaults
@@ -95,18 +102,22 @@ class BatchReader:
             allowed.append(_Allowed(index, request, session, decision, route, for_engine))
         return allowed
 
-    def _find_grant(self, request: Request, now: datetime) -> tuple[Session, SharedDecision, BatchRoute] | None:
+    def _find_grant(self, request: Request, now: datetime, known: _Grants) -> _Grant | None:
         if request.operation is not _READ or request.wrap_ttl_s or request.request_id is not None:
             return None
         if request.forwarded_by or request.prepared is not None:
             return None
+        key = request.token, request.remote_address, request.namespace, request.needs, request.path
+        if (grant := known.get(key)) is not None:
+            return grant
         lookup = self.intake.committer.cache.value
         if (session := self.decisions.find_session(request, lookup, now)) is None:
             return None
         decision = find_read_decision(request, lookup, session)
         if decision is None or decision.batch is None:
             return None
-        return session, decision, decision.batch
+        grant = known[key] = session, decision, decision.batch
+        return grant
 
     async def _fetch(self, allowed: Sequence[_Allowed], now: datetime) -> _Served:
         """Have the engine of each mount serve its reads."""
@@ -128,7 +139,7 @@ class BatchReader:
         return served
 
     def _is_still_allowed(self, read: _Allowed, now: datetime) -> bool:
-        return self._find_grant(read.request, now) == (read.session, read.decision, read.route)
+        return self._find_grant(read.request, now, {}) == (read.session, read.decision, read.route)
 
     async def _count(self, served: _Served) -> _Served:
         """Return the reads that the rate limits admit. This comes last, so that no read is counted twice."""

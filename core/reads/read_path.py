@@ -67,10 +67,8 @@ class ReadPath:
             return await self._serve_current(requests, decline)
         waiting = {
             index: request
-            for index, request in requests.items()
-            if request.consistency is not Consistency.STALE
-            and request.timeout_s > SHARED_BARRIER_S
-            and self.batch.accepts(request)
+            for index, request in self.batch.select(requests).items()
+            if request.consistency is not Consistency.STALE and request.timeout_s > SHARED_BARRIER_S
         }
         decline(requests.keys() - waiting.keys())
         if not waiting:
@@ -102,7 +100,7 @@ class ReadPath:
             await self.intake.until_current(deadline)
         may_batch = kind is CallKind.CLIENT  # the others have been counted against the rate limits
         if may_batch and len(requests) == 1:
-            if self.batch.accepts(requests[0]) and (outcome := await self._join_batch(requests[0])) is not None:
+            if self.batch.select({0: requests[0]}) and (outcome := await self._join_batch(requests[0])) is not None:
                 return [outcome]
             may_batch = False
         audit = BatchAudit()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import datetime
 from typing import Any
 
 from holdfast.core.plugin.times import go_duration, rfc3339
@@ -48,12 +47,9 @@ def mount_settings(settings: MountSettings) -> dict[str, Any]:
 
 
 def _version(secret: Secret, version: Version) -> dict[str, Any]:
+    deleted = secret.deleted or version.deletion
     return {
         "created_time": rfc3339(version.created),
-        "deletion_time": _time(secret.deleted or version.deletion),
+        "deletion_time": "" if deleted is None else rfc3339(deleted),
         "destroyed": version.destroyed,
     }
-
-
-def _time(moment: datetime | None) -> str:
-    return "" if moment is None else rfc3339(moment)

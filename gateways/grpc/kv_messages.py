@@ -114,6 +114,12 @@ def secret(fields: Mapping[str, Any], derived: dict[Any, Any] | None = None) -> 
     return message
 
 
+def encode_secret(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> bytes:
+    """Return the encoding of `secret` for a version that has data, without building the message."""
+    text = _text(fields["data"])
+    return b"\n%b%b%b" % (_varint(len(text)), text, _without_data(fields, derived))
+
+
 def secret_in_batch(fields: Mapping[str, Any], derived: dict[Any, Any] | None) -> Sequence[bytes]:
     """Return one result of a BatchGetResponse as encoded parts, which costs a fifth of building nested messages."""
     data = fields.get("data")
@@ -159,6 +165,7 @@ def _before(data: int, rest: int) -> bytes:
     return start
 
 
+@lru_cache(maxsize=1024)
 def _varint(number: int) -> bytes:
     return bytes((number,)) if number < 0x80 else bytes((number & 0x7F | 0x80,)) + _varint(number >> 7)
 

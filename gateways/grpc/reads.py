@@ -34,8 +34,12 @@ def _parse(scope: Scope, body: bytes, call_id: str) -> Request | None:
 
 
 def _encode(_request: Request, response: Response) -> Reply:
-    message = kv_messages.secret(data_of(response), response.derived)
-    return Reply(200, [CONTENT_TYPE], frame(message.SerializeToString()), [STATUS_OK])
+    fields = data_of(response)
+    if fields["data"] is None:  # deleted while a worker handed it over
+        message = kv_messages.secret(fields).SerializeToString()
+    else:
+        message = kv_messages.encode_secret(fields, response.derived)
+    return Reply(200, [CONTENT_TYPE], frame(message), [STATUS_OK])
 
 
 def _encode_error(_request: Request, error: HoldfastError) -> Reply:

@@ -6,6 +6,7 @@ import re
 import struct
 from collections import deque
 from enum import IntEnum
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from holdfast.gateways.common.limits import (
@@ -192,6 +193,23 @@ class Http2:
             self.write_frame(kind, flags, stream_id, block[:FRAME_BYTES_MAX])
             block, kind, flags = block[FRAME_BYTES_MAX:], _CONTINUATION, 0
         self.write_frame(kind, flags | _END_HEADERS, stream_id, block)
+
+    def write_response(self, stream_id: int, head: bytes, body: bytes, trailers: bytes) -> bool:
+        """Queue a whole response whose body fits the windows. Return False if a header block needs `write_headers`."""
+        if self._block_prefix or len(head) + len(trailers) > FRAME_BYTES_MAX:
+            return False
+        pack = _FRAME_HEADER.pack
+        frames = [
+            pack(len(head) << 8 | _HEADERS, _END_HEADERS, stream_id),
+            head,
+            pack(len(body) << 8 | _DATA, 0 if trailers else _END_STREAM, stream_id),
+            body,
+        ]
+        if trailers:
+            frames += pack(len(trailers) << 8 | _HEADERS, _END_HEADERS | _END_STREAM, stream_id), trailers
+        self.send_window -= len(body)
+        self._connection.write_soon(b"".join(frames))
+        return True
 
     def reset_stream(self, stream_id: int, code: _Code) -> None:
         """Send RST_STREAM and cancel the stream's request, unless the server has already reset the stream."""
@@ -445,6 +463,12 @@ _HANDLERS = (  # by frame type
 )
 
 
+@lru_cache(maxsize=64)
+def _encode_block(status: int, fields: tuple[tuple[bytes, bytes], ...]) -> bytes:
+    """Encode a header block of a batched read, which most others repeat. status: 0 for trailers."""
+    return (header_compression.encode_status(status) if status else b"") + header_compression.encode(fields)
+
+
 def _check_length(payload: bytes, length: int) -> None:
     if len(payload) != length:
         raise _ConnectionError(_Code.FRAME_SIZE_ERROR)
@@ -526,15 +550,13 @@ class _Stream(Exchange):
             self.response_complete = bool(flags)
 
     def _send_now(self, reply: Reply) -> bool:
-        if not 0 < len(reply.body) <= self._get_capacity():
+        size = len(reply.body)
+        if not 0 < size <= self._get_capacity():
             return False
         headers = reply.headers if reply.trailers else [*reply.headers, (b"date", self._connection.server.get_date())]
-        head = header_compression.encode_status(reply.status) + header_compression.encode(headers)
-        self.protocol.write_headers(self.id, head, 0)
-        self._write_data(reply.body, 0 if reply.trailers else _END_STREAM)
-        if reply.trailers:
-            self.protocol.write_headers(self.id, header_compression.encode(reply.trailers), _END_STREAM)
-        return True
+        head = _encode_block(reply.status, tuple(headers))
+        trailers = _encode_block(0, tuple(reply.trailers)) if reply.trailers else b""
+        return self.protocol.write_response(self.id, head, reply.body, trailers)
 
     def _start_response(self, event: Event) -> None:
         head = header_compression.encode_status(event["status"]) + header_compression.encode(event.get("headers", ()))

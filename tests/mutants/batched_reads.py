@@ -13,10 +13,21 @@ _COUNTED = f"{_UNIT}a_read_that_a_worker_or_another_node_has_counted_is_not_coun
 
 _CHECKS = {
     ("core/reads/batch.py", "BatchReader._check"): [
-        ("token_expiry", "self._find_grant(request, now)", "self._find_grant(request, LONG_AGO)", _CHANGES),
+        (
+            "token_expiry",
+            "self._find_grant(request, now, known)",
+            "self._find_grant(request, LONG_AGO, known)",
+            _CHANGES,
+        ),
         ("unknown_parameters", "if resolved.ignored: continue", "if False: continue", _UNUSUAL),
     ],
     ("core/reads/batch.py", "BatchReader._find_grant"): [
+        (
+            "who_repeats_a_read",
+            "(request.token, request.remote_address, request.namespace, request.needs, request.path)",
+            "(request.token, request.namespace, request.needs, request.path)",
+            "tests/unit/core/reads/test_core_concurrent_reads.py::test_a_read_gets_no_access_from_another_read_in_its_batch",
+        ),
         (
             "wrapping",
             "request.operation is not _READ or request.wrap_ttl_s or request.request_id is not None",

@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from typing import Any
 from unittest.mock import patch
 
+import msgspec
+import pytest
 from support.audit_lines import entry_of
 from support.core_node import CoreNode, RecordingAuditDevice
 from support.read_front import without_caches
@@ -152,3 +154,17 @@ async def test_batched_reads_yield_to_late_consensus() -> None:
     answers = await asyncio.gather(*(read(node, number) for number in range(3)))
     assert [text_of(answer) for answer in answers] == [b'{"is":0}', b'{"is":1}', b'{"is":2}']
     assert node.consensus.overdue_turns < 0
+
+
+@pytest.mark.parametrize(
+    "difference",
+    [{"token": "unknown"}, {"remote_address": "192.0.2.1:1"}, {"namespace": "other"}, {"needs": "x"}, {"path": "x/0"}],
+)
+async def test_a_read_gets_no_access_from_another_read_in_its_batch(difference: dict[str, str]) -> None:
+    node, _ = await a_node(1)
+    await node.ask("update", "auth/token/roles/bound", {"token_bound_cidrs": ["10.0.0.0/24"]})
+    token = await node.token_by("auth/token/create/bound", {})
+    allowed = node.request("read", "secret/data/0", token=token, remote_address="10.0.0.1:1")
+    await node.core.handle(allowed)
+    outcomes = await node.core.read_batch({0: allowed, 1: msgspec.structs.replace(allowed, **difference), 2: allowed})
+    assert outcomes.keys() == {0, 2}
