@@ -193,8 +193,8 @@ $(VENV)/bench-plugin: $(wildcard tests/plugins/*) | dev
 bench-isolation: dev ## outages, a noisy tenant, a rollout and overload, beside Vault (ISOLATION=more options)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks isolation $(ISOLATION)
 
-PARTS ?= main release
-bench-fleet: dev $(if $(filter other all,$(PARTS)),$(VENV)/bench-plugin) ## measure the targets, and write benchmarks/RESULTS.md: about 20 minutes (PARTS=other parts, FLEET=more options)
+bench-fleet: PARTS = main reads release
+bench-fleet: dev $(if $(filter other all,$(PARTS)),$(VENV)/bench-plugin) ## measure the targets, and write benchmarks/RESULTS.md: about 25 minutes (PARTS=other parts, FLEET=more options)
 	@status=0; $(foreach part,$(PARTS),PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks fleet \
 		--part $(part) $(if $(filter other all,$(part)),--plugin $(VENV)/bench-plugin) \
 		--json bench-reports/$(part).json --write benchmarks/RESULTS.md $(FLEET) || status=1;) exit $$status

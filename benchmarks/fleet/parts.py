@@ -56,11 +56,15 @@ _MAIN = Part(
         "put",
         "login-jwt",
         "login-kubernetes",
-        "get-crowd-everywhere",
-        "get-crowd",
     ),
-    single_round=(*_PLOT_ONLY, "get-single", "renew-single", "login-kubernetes", "get-crowd"),
+    single_round=(*_PLOT_ONLY, "get-single", "renew-single", "login-kubernetes"),
     size=replace(TARGET_SIZE, names=SECRETS),
+)
+_READS = Part(
+    "Repeated reads and Python calls",
+    _select("get-crowd-everywhere", "get-crowd"),
+    size=_MAIN.size,
+    servers=("holdfast",),
     counts_calls=True,
 )
 _RELEASE = Part(
@@ -93,12 +97,13 @@ _OTHER = Part(
     {
         name: kinds
         for name, kinds in DEFAULT_SERVERS.items()
-        if name not in (*_MAIN.workloads, *_RECOVERY.workloads) and kinds != ("holdfast", "workers")
+        if name not in (*_MAIN.workloads, *_READS.workloads, *_RECOVERY.workloads) and kinds != ("holdfast", "workers")
     },
 )
 
 PARTS = {
     "main": _MAIN,
+    "reads": _READS,
     "release": _RELEASE,
     "single": _SINGLE,
     "workers": _WORKERS,

@@ -166,7 +166,7 @@ def test_report_names_the_figures_in_which_vault_did_better() -> None:
 
 
 def test_default_parts_measure_every_headline_target_in_full() -> None:
-    parts = (PARTS["main"], PARTS["release"])
+    parts = (PARTS["main"], PARTS["reads"], PARTS["release"])
     measured = {name for part in parts for name in part.workloads if name not in part.single_round}
     headlines = {target.workload for target in targets.read(targets.DEFAULT, targets.FLEET) if target.headline}
     assert headlines - measured == {targets.CALLS, targets.WHOLE_RUN}

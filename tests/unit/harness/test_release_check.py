@@ -1,6 +1,7 @@
 """`make release-check` records results, and resumes only on the same commit."""
 
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -68,3 +69,11 @@ def test_shortened_run_does_not_count(
 def test_part_names_an_existing_target_and_directories(name: str) -> None:
     assert f"\n{PARTS[name].split()[1]}: " in (ROOT / "Makefile").read_text()
     assert all((ROOT / path).exists() for path in re.findall(r"tests/[\w/.]*", PARTS[name]))
+
+
+@pytest.mark.requires("make")
+def test_make_names_no_part_by_default(monkeypatch: pytest.MonkeyPatch) -> None:
+    for variable in ("MAKEFLAGS", "PARTS"):  # set if this test runs in the release check
+        monkeypatch.delenv(variable, raising=False)
+    command = ["make", "--dry-run", "--silent", "--old-file=dev", "release-check"]
+    assert subprocess.check_output(command, cwd=ROOT, text=True).split()[-1] == "tiers.release"
