@@ -1,5 +1,6 @@
 """Fills a Vault with random mounts and applications, and later takes access away from some of them."""
 
+import re
 import time
 from random import Random
 from typing import Any
@@ -9,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.installations import engines
 from support.installations.engines import TEAMS, some
-from support.installations.traffic import Application, Request, Results
+from support.installations.traffic import Application, Request, Results, Sent
 from support.rehearsal_estate import rule
 from support.vault_snapshots import Api
 
@@ -30,6 +31,9 @@ class Installation:
     def __init__(self, vault: Api, rng: Random) -> None:
         self._vault = vault
         self._rng = rng
+        self._wildcard_holders: set[str] = set()
+        self._remaining_policy: dict[str, str] = {}
+        """For each application that has lost one of its two policies, the other."""
         self._signer = ec.generate_private_key(ec.SECP256R1())
         public = self._signer.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
         vault.write("sys/auth/jwt", type="jwt", config=some(rng, default_lease_ttl=["4h"], max_lease_ttl=["50h"]))
@@ -60,8 +64,10 @@ class Installation:
                 api.write(f"identity/entity/id/{entity}", disabled=True)
             elif way == "group":
                 api.write(f"identity/group/name/{one.name}", member_entity_ids=[])
+                self._remaining_policy[one.name] = one.name
             elif way == "policy":
                 api.call("DELETE", f"sys/policies/acl/{one.name}")
+                self._remaining_policy[one.name] = f"{one.name}-group"
                 policies.add(one.name)
             else:
                 denials = "".join(rule(request.path, "deny") for request in self._rng.sample(one.requests, 3))
@@ -69,6 +75,16 @@ class Installation:
                 api.write(path, policy=api.read(path)["policy"] + denials)
                 policies.add(one.name)
         return {one.name for one in chosen}, policies
+
+    def is_granted_only_by_vault(self, sent: Sent, policies: dict[str, str]) -> bool:
+        """Return whether an untouched template matches a request through the value "+", which Holdfast ignores.
+
+        The same change in Vault would not have revoked that access. policies: their texts before the cutover.
+        """
+        if sent.application not in self._wildcard_holders or sent.application not in self._remaining_policy:
+            return False
+        templates = re.findall(r'path "(.*?)\{\{.*?\}\}(.*?)"', policies[self._remaining_policy[sent.application]])
+        return any(re.fullmatch(f"{re.escape(start)}[^/]+{re.escape(end)}", sent.path) for start, end in templates)
 
     def _add_application(self, name: str) -> Application:
         vault, rng = self._vault, self._rng
@@ -79,6 +95,8 @@ class Installation:
         rules = [self._grant(request, team) for request in application.requests if rng.random() < 0.85]
         if entity := application.auth["entity_id"]:
             value = rng.choice([team, team, team, f"{team}/api", "+"])
+            if value == "+":
+                self._wildcard_holders.add(name)
             vault.write(f"identity/entity/id/{entity}", metadata={"team": value})
             vault.write(f"sys/policies/acl/{name}-group", policy="".join(rules[::2]))
             inherited = [f"{name}-group", *(["admin"] if rng.random() < 0.2 else [])]

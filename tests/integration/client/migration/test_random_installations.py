@@ -110,6 +110,7 @@ def test_rehearsal_predicts_the_cutover_and_rollback_keeps_revocations(seed: int
             model.run_phase(5)
             restricted, changed_policies = installation.restrict(cluster)
             revoked = served(repeated) - served(installation.run(cluster))
+            revoked = {sent for sent in revoked if not installation.is_granted_only_by_vault(sent, policies)}
             holdfast("migrate deactivate -yes")
             saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
 
