@@ -18,3 +18,6 @@ MISSING_PREREQUISITE: Mapping[str, str] = {"kind": "missing_prerequisite"}
 
 UNSUITABLE_KEY: Mapping[str, str] = {"kind": "unsuitable_key"}
 """The type or the settings of a key do not allow the operation with these parameters."""
+
+GENERAL_KINDS = MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE, MISSING_PREREQUISITE, UNSUITABLE_KEY
+"""These describe the request that failed, so a caller that reports a subrequest's error replaces them."""

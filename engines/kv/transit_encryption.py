@@ -9,6 +9,7 @@ import base64
 
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.contract import Subrequest
+from holdfast.core.plugin.error_kinds import GENERAL_KINDS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 KEY_ERRORS = (FailedPrecondition, InvalidArgument, NotFound)
@@ -37,6 +38,6 @@ async def _call_transit(subrequest: Subrequest, what: str, key: str, field: str,
         raise type(error)(
             f"the secret's transit key is missing or cannot {what}: {error.message}",
             field=error.field,
-            details={"kind": f"{what}_failed", **error.details},
+            details={"kind": f"{what}_failed", **({} if error.details in GENERAL_KINDS else error.details)},
         ) from None
     return str(response["ciphertext"]).encode() if encrypts else base64.b64decode(response["plaintext"])
