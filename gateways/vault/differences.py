@@ -52,6 +52,8 @@ def adapt_fields(path: str, data: dict[str, Any]) -> dict[str, Any]:
 
 _LOOKUPS = ("auth/token/lookup-self", "auth/token/lookup")
 _RENEWALS = ("auth/token/renew-self", "auth/token/renew")
+_TOKEN_STORE = ("token", "")
+"""The mount types of those paths; a secret's path can end in the same way. A leader that runs 0.1.0 reports no type."""
 
 
 def with_token(path: str, response: Response, request: Mapping[str, Any], own: str) -> Response:
@@ -59,7 +61,7 @@ def with_token(path: str, response: Response, request: Mapping[str, Any], own: s
 
     request: the request's parameters. own: the caller's token.
     """
-    if "auth/token/" not in path:
+    if "auth/token/" not in path or response.mount_type not in _TOKEN_STORE:
         return response
     token = request.get("token") or own
     if path.endswith(_LOOKUPS) and response.data is not None:

@@ -85,3 +85,13 @@ def test_snapshot_archive_ends_like_vault_archive(curl: Curl, tmp_path: Path) ->
     assert curl("sys/storage/raft/snapshot", "-o", str(tmp_path / "state.snap")) == (200, "")
     with tarfile.open(tmp_path / "state.snap") as archive:
         assert archive.getnames()[-1] == "SHA256SUMS.sealed"
+
+
+@pytest.mark.parametrize("name", ["lookup", "lookup-self", "lookup-accessor"])
+def test_secret_named_like_a_token_lookup_is_unchanged(curl: Curl, running: Running, name: str) -> None:
+    assert curl(f"cubbyhole/auth/token/{name}", "-d", '{"a": "1"}') == (204, "")
+    assert data(curl(f"cubbyhole/auth/token/{name}")) == {"a": "1"}
+    path = f"secret/data/auth/token/{name}"
+    assert "id" not in data(curl(path, "-d", '{"data": {"a": "1"}}'))
+    assert [set(data(curl(path))) for _ in range(3)] == [{"data", "metadata"}] * 3
+    assert data(curl("auth/token/lookup-self"))["id"] == running.token
