@@ -22,8 +22,6 @@ from holdfast.common.clock import elapsed_s
 
 log = logging.getLogger("holdfast.agent")
 
-_LOOKUPS = ("/v1/auth/token/lookup-self", "/v1/auth/token/renew-self", "/v1/auth/token/lookup", "/v1/auth/token/renew")
-
 
 class Proxy:
     """The API proxy. Raises LocalError if it cannot listen.
@@ -145,32 +143,29 @@ class Proxy:
                 self._ended()
             return response
         self.metrics.count("proxy.success")
-        response = self._redact_agent_token(request, response)
+        response = self._redact_agent_token(response)
         if result.age_s is None:
             self.metrics.count("cache.miss")
             return response.with_headers(("X-Cache", "MISS"))
         self.metrics.count("cache.hit")
         return response.with_headers(("X-Cache", "HIT"), ("Age", f"{result.age_s:.0f}"))
 
-    def _redact_agent_token(self, request: Request, response: ProxyResponse) -> ProxyResponse:
-        """Remove the agent's token and accessor from a lookup or renewal response. Clients must not see them."""
-        if (
-            request.path not in _LOOKUPS
-            or response.status != 200
-            or not isinstance(response.body, bytes)
-            or not self._own()
-        ):
+    def _redact_agent_token(self, response: ProxyResponse) -> ProxyResponse:
+        """Remove the agent's token and accessor from a lookup or renewal response. Clients must not see them.
+
+        The content identifies such a response, because its path has many spellings.
+        """
+        token = self._own()
+        if not token or not isinstance(response.body, bytes) or token.encode() not in response.body:
             return response
-        about = (
-            request.token if request.path.endswith("-self") else (_object(request.body).get("token") or request.token)
-        )
         body = _object(response.body)
-        if about != self._own() or not body:
-            return response
-        if isinstance(data := body.get("data"), dict):
+        data, auth = body.get("data"), body.get("auth")
+        if isinstance(data, dict) and data.get("id") == token:
             body["data"] = {key: value for key, value in data.items() if key not in ("id", "accessor")}
-        if isinstance(auth := body.get("auth"), dict):
+        elif isinstance(auth, dict) and auth.get("client_token") == token:
             body["auth"] = {**auth, "client_token": "", "accessor": ""}
+        else:
+            return response
         return replace(response, body=json.dumps(body).encode() + b"\n")
 
     # --- the agent's own endpoints

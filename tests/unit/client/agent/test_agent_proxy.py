@@ -323,6 +323,14 @@ def test_auto_auth_token_is_hidden_from_clients(tmp_path: Path, node: Node) -> N
         assert json.loads(ask("/v1/auth/token/lookup-self", X_Vault_Token="mine")[1]) == {"data": {"id": "mine"}}
 
 
+def test_auto_auth_token_is_hidden_in_every_spelling_of_the_path(tmp_path: Path, node: Node) -> None:
+    with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING) as ask:
+        for path in ("/v1/auth/token/{}-self/", "/v1/team/auth/token/{}-self", "/v1/auth/token/{}%2Dself"):
+            node.responses = [answer(data={"id": "own"}), answer(auth={"client_token": "own", "accessor": "a"})]
+            assert json.loads(ask(path.format("lookup"))[1]) == {"data": {}}
+            assert json.loads(ask(path.format("renew"))[1]) == {"auth": {"client_token": "", "accessor": ""}}
+
+
 def test_expired_token_is_reported_to_agent(tmp_path: Path, node: Node) -> None:
     reported: list[int] = []
     node.responses = [
