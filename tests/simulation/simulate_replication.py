@@ -33,6 +33,8 @@ SCENARIOS = {
 }
 """The module of each scenario."""
 
+PROGRESS_SEEDS = 50
+
 
 def parse_seeds(text: str) -> range:
     first, separator, last = text.partition(":")
@@ -61,6 +63,8 @@ def run_seeds(scenario: str, seeds: range, *, keep_going: bool) -> int:
                 break
         elif len(seeds) == 1:
             print("\n".join(result.trace))
+        if completed % PROGRESS_SEEDS == 0:
+            print(f"{completed} of {len(seeds)} seeds", flush=True)
     print(", ".join(f"{name} {count}" for name, count in sorted(counts.items())))
     print(f"{completed} seeds, {failed} failed, {(time.process_time() - began_s) / completed:.2f} s of CPU time each")
     return 1 if failed else 0
