@@ -32,9 +32,10 @@ def test_offline_node_catches_up_by_snapshot_after_log_compaction(running: Runni
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.slow  # needs the log that the test above has trimmed
+@pytest.mark.slow
 @pytest.mark.exhaustive
 def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None:
+    running.restart([away_until_trimmed(running, "joined", writes=WRITES)])
     joining = LocalNode("node-4", running.cluster.directory / "node-4", *free_ports(3))
     running.cluster.add_node_files(joining, founding=False)
     with_small_tail(joining)
@@ -47,7 +48,7 @@ def test_a_fourth_node_joins_after_the_log_was_trimmed(running: Running) -> None
             return any(peer.voter for peer in client.raft.list_peers().peers if peer.node_id == "node-4")
 
     eventually(votes, "the node that joined votes")
-    reads_everything(running, joining, "first")
+    reads_everything(running, joining, "joined")
 
 
 @pytest.mark.slow

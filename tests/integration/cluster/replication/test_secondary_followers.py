@@ -36,9 +36,15 @@ def test_logins_are_evaluated_by_a_follower_and_secrets_are_written_at_the_prima
 
         eventually(log_in_and_renew, "the follower serves")  # this login creates the entity, at the primary
         secondary.cluster.wait_for_workers()
-        before = secondary.metric(follower, APPLIED) or 0
-        assert log_in_and_renew()
+
+        def evaluates_both() -> bool:
+            """A follower hands a write over after a conflict or while it lags, so one attempt may not suffice."""
+            applied = secondary.metric(follower, APPLIED) or 0
+            return log_in_and_renew() and secondary.metric(follower, APPLIED) == applied + 2
+
+        eventually(evaluates_both, "the follower evaluates a login and a renewal")
+        before = secondary.metric(follower, APPLIED)
         with secondary.client(follower.api_address) as here:
             assert here.kv.put("shared", {"from": "secondary"}).version == 2
         assert there.kv.get("shared").data == {"from": "secondary"}
-        assert secondary.metric(follower, APPLIED) == before + 2
+        assert secondary.metric(follower, APPLIED) == before
