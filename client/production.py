@@ -14,6 +14,7 @@ from holdfast.client.sync import Client
 from holdfast.proto.errors import HoldfastError, NotFound
 
 _SCHEDULES = "sys/storage/raft/snapshot-auto"
+_CLOCK_SKEW_S_MAX = 60
 
 
 class Verdict(NamedTuple):
@@ -72,10 +73,22 @@ def judge_unseal_keys(threshold: int, count: int) -> Verdict:
 
 
 def _check_seal_provider(cluster: Cluster) -> Verdict:
-    if providers := cluster.read("sys/seal-provider")["providers"]:
-        return Verdict("pass", f"auto-unseal providers: {len(providers)}")
-    detail = "no auto-unseal provider, so a restart of all nodes needs the key holders"
-    return Verdict("warn", detail, "see docs/operations/auto-unseal.md")
+    listing = cluster.read("sys/seal-provider")
+    providers = listing["providers"]
+    if not providers:
+        detail = "no auto-unseal provider, so a restart of all nodes needs the key holders"
+        return Verdict("warn", detail, "see docs/operations/auto-unseal.md")
+    if names := [provider["name"] for provider in providers if provider["development"]]:
+        remedy = "its key is on the same machine as the data: see docs/operations/auto-unseal.md#seal-migration"
+        return Verdict("warn", f"for development only: {', '.join(names)}", remedy)
+    if node_ids := [member["node_id"] for member in listing["members"] if not _has_healthy_provider(member)]:
+        detail = f"no provider is known to be healthy on {', '.join(node_ids)}"
+        return Verdict("warn", detail, "see `holdfast operator seal-provider list`")
+    return Verdict("pass", f"auto-unseal providers: {len(providers)}")
+
+
+def _has_healthy_provider(member: Mapping[str, Any]) -> bool:
+    return any(provider["health"] == "healthy" for provider in member["providers"])
 
 
 def _check_login(cluster: Cluster) -> Verdict:
@@ -105,8 +118,14 @@ def _check_backup(cluster: Cluster) -> Verdict:
     snapshots = cluster.read(f"{_SCHEDULES}/status/{names[0]}")["snapshots"]
     remedy = "look for scheduled_snapshot_failed in the leader's log"
     if not snapshots:
-        return Verdict("fail", "the schedule's target has no snapshot", remedy)
-    age_s = max(0, cluster.now_s - snapshots[0]["created"])
+        return Verdict("fail", "the schedule's target has no snapshot", f"wait for the first one, or {remedy}")
+    newest = snapshots[0]
+    if newest["size"] == 0:
+        return Verdict("fail", f"the newest snapshot, {newest['name']}, is empty", "check the target's storage")
+    if newest["created"] > cluster.now_s + _CLOCK_SKEW_S_MAX:
+        detail = f"{newest['name']} is dated in the future, so its age is unknown"
+        return Verdict("warn", detail, "check the clocks of this machine and of the nodes")
+    age_s = max(0, cluster.now_s - newest["created"])
     detail = f"the newest snapshot is {age_s:.0f} s old; the interval is {interval_s} s"
     return Verdict("fail", detail, remedy) if age_s > 2 * interval_s else Verdict("pass", detail)
 

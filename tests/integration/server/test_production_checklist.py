@@ -3,6 +3,7 @@
 import json
 import re
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from click.testing import CliRunner
 from pyrage import x25519
 from support.command import Holdfast
 from support.prerequisites import ROOT
-from support.running import configure, configured, eventually_passes, running_cluster
+from support.running import Running, configure, configured, eventually_passes, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.production import CHECKS, Cluster, check_production, judge_unseal_keys
@@ -40,8 +41,26 @@ def create_token(holdfast: Holdfast, policy: str) -> str:
     return holdfast("token create -policy=checklist -field=token").strip()
 
 
-def test_new_single_node_fails_only_with_the_production_flag(tmp_path: Path) -> None:
+def write_private(file: Path, text: str) -> Path:
+    file.touch(0o600)
+    file.write_text(text)
+    return file
+
+
+@pytest.fixture
+def kms() -> Iterator[Running]:
+    """Another cluster, with the transit key `k`."""
     with running_cluster(1) as running:
+        holdfast = Holdfast(running)
+        holdfast("secrets enable transit")
+        holdfast("write -f transit/keys/k")
+        yield running
+
+
+def test_new_single_node_fails_only_with_the_production_flag(tmp_path: Path) -> None:
+    identity = x25519.Identity.generate()
+    provider = {"type": "age", "identity_file": str(write_private(tmp_path / "identity", str(identity)))}
+    with running_cluster(1, configured(seal={"providers": {"local": provider}})) as running:
         holdfast = Holdfast(running)
         assert "checklist" not in holdfast.json("operator diagnose")
         expected = {"quorum": "fail", "seal_provider": "warn", "audit": "fail", "backup": "warn"}
@@ -56,20 +75,21 @@ def test_new_single_node_fails_only_with_the_production_flag(tmp_path: Path) -> 
         assert re.search(r"fail +production.audit +not checked", output)
         assert re.search(r"warn +production.backup", output)
 
+        holdfast(f"operator seal-provider add -type=age -name=local recipient={identity.to_public()}")
+        output = holdfast.run("operator diagnose -production").out
+        assert re.search(r"warn +production.seal_provider +for development only: local", output)
+
 
 @pytest.mark.exhaustive
-def test_prepared_cluster_passes_until_its_snapshots_are_old_or_missing(tmp_path: Path) -> None:
-    identity = x25519.Identity.generate()
-    identity_file = tmp_path / "identity"
-    identity_file.touch(0o600)
-    identity_file.write_text(str(identity))
+def test_prepared_cluster_passes_until_its_snapshots_or_provider_fail(tmp_path: Path, kms: Running) -> None:
+    token_file = write_private(tmp_path / "token", kms.token)
+    provider = {"type": "transit", "token_file": str(token_file), "ca_file": str(kms.cluster.ca_file)}
     prepare = configured(
-        snapshots={"target": str(tmp_path / "snapshots"), "interval": "1h"},
-        seal={"providers": {"local": {"type": "age", "identity_file": str(identity_file)}}},
+        snapshots={"target": str(tmp_path / "snapshots"), "interval": "1h"}, seal={"providers": {"kms": provider}}
     )
     with running_cluster(3, prepare) as running, running.client() as client:
         holdfast = Holdfast(running)
-        holdfast(f"operator seal-provider add -type=age -name=local recipient={identity.to_public()}")
+        holdfast(f"operator seal-provider add -type=transit -name=kms address=https://{kms.cluster.addresses[0]} key=k")
         for name in ("first", "second"):
             holdfast(f"audit enable -path={name} file file_path={tmp_path}/{name}-{{node_id}}.log")
         flags = f"-token={create_token(holdfast, POLICY)}"
@@ -80,12 +100,19 @@ def test_prepared_cluster_passes_until_its_snapshots_are_old_or_missing(tmp_path
         for vault_mode in (False, True):
             running.set_vault_mode(enabled=vault_mode)
             eventually_passes(passes, "every item passes")
-        for hours, result in ((1.5, "pass"), (2.5, "fail")):
+        for hours, result in ((-1, "warn"), (1.5, "pass"), (2.5, "fail")):
             verdicts = dict(check_production(Cluster(client, time.time() + hours * 3600)))
             assert verdicts["production.backup"].result == result
         for file in (tmp_path / "snapshots").glob("*.hfsnap"):
+            file.write_bytes(b"")
+        assert check_cluster(holdfast, flags) == (1, {"backup": "fail"})
+        for file in (tmp_path / "snapshots").glob("*.hfsnap"):
             file.unlink()
         assert check_cluster(holdfast, flags) == (1, {"backup": "fail"})
+
+        token_file.unlink()
+        assert holdfast.run("operator seal-provider test kms").code == 2
+        assert check_cluster(holdfast, flags) == (1, {"backup": "fail", "seal_provider": "warn"})
 
 
 @pytest.mark.parametrize(("threshold", "count", "result"), [(1, 3, "warn"), (3, 3, "warn"), (2, 3, "pass")])
