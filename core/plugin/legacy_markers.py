@@ -1,4 +1,4 @@
-"""The marker records that stand in for range preconditions below feature level 3.
+"""The marker records that replace range preconditions below feature level 3.
 
 There, a listing is not a precondition. A write that adds a name therefore rewrites a marker, which the write that lists
 the folder has read. The records are those of release 0.3.0, whose nodes and clusters may evaluate the other write.

@@ -74,7 +74,7 @@ _LIMITS: Mapping[str, Field] = {
 _SUBJECT: Mapping[str, Field] = {
     **SUBJECT,
     "subject_order": Text(
-        "The order of the subject's attributes: vault or legacy (as in Holdfast 0.2). Defaults to vault, unless an"
+        "The order of the subject's attributes: vault or legacy (C, O, OU, L, ST). Defaults to vault, unless an"
         " issuer of the mount or the CSR has the same subject in the legacy order.",
         choices=tuple(SUBJECT_ORDERS),
     ),

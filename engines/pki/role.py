@@ -131,7 +131,7 @@ class Role(Record, frozen=True, kw_only=True):
     subject_order: Annotated[
         str,
         Text(
-            "The order of the subject's attributes: vault (the default for new roles) or legacy (as in Holdfast 0.2)."
+            "The order of the subject's attributes: vault (the default for new roles) or legacy (C, O, OU, L, ST)."
             " If omitted, an existing role keeps its order.",
             choices=tuple(SUBJECT_ORDERS),
         ),

@@ -27,7 +27,7 @@ from holdfast.client.migration.vault_objects import to_document
 from holdfast.common.default_policy import DEFAULT_TEXT
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
-PAGE = Path(__file__).parents[4] / "docs/reference/migration.md"
+PAGE = Path(__file__).parents[4] / "docs/reference/migration-api.md"
 POLICY = 'path "secret/data/web/*" {\n  capabilities = ["read"]\n}\n'
 
 

@@ -1,4 +1,4 @@
 - requests: [GET */data/*]
   fields: [data.data is empty for null]
   difference: A KV version that was written with `data` set to `null` reads as `{}`.
-  reason: "Necessity: the gRPC API and nodes of earlier releases serve the same version, and can represent only an object."
+  reason: "Necessity: the gRPC API serves the same version, and can represent only an object."

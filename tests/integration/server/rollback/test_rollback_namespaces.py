@@ -1,4 +1,4 @@
-"""A rollback into a namespace. Vault's community edition has none, so a second Vault stands in for OpenBao's."""
+"""A rollback into a namespace. Vault's community edition has none, so a second Vault simulates OpenBao's."""
 
 import contextlib
 from pathlib import Path

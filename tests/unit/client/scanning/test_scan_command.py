@@ -11,7 +11,7 @@ from support.command import CommandResult, run_cli
 
 from holdfast.client.scanning import files
 
-PAGE = Path(__file__).parents[4] / "docs/reference/migration.md"
+PAGE = Path(__file__).parents[4] / "docs/reference/scan.md"
 VALUE = "Tr0ub4dor" + "-and-3"
 
 
