@@ -33,8 +33,8 @@ for text in json.load(sys.stdin):
 
 def random_file(rng: Random) -> str:
     def assignment(name: str, pieces: Sequence[str]) -> str:
-        before = rng.choice(["", "", "  ", "export ", "\n# it's a note\n"])
-        separator = rng.choices(["=", " = ", ": "], [20, 3, 1])[0]
+        before = rng.choice(["", "", "  ", "export ", "\n# it's a note\n", "\f\n\xa0"])
+        separator = rng.choices(["=", " = ", ": ", "\xa0="], [20, 3, 1, 1])[0]
         quote = rng.choice(["", "", "'", '"', '"'])
         value = "".join(rng.choices(pieces, k=rng.randrange(6)))
         after = rng.choice(["", "", "", " ", " # it's a note", "#x"])

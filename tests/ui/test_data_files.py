@@ -223,6 +223,11 @@ def test_yaml_with_a_no_break_space_as_syntax_is_rejected(run_ui: RunUi) -> None
         assert all("no-break space" in str(result) for result in pair), (changed, pair)
 
 
+def test_dotenv_ignores_no_break_spaces_outside_values(run_ui: RunUi) -> None:
+    text = "\xa0A=1\n\xa0\n\f\n\xa0# note\nexport B\xa0='\xa0'\n"
+    assert read_both(run_ui, [text.encode()], "env") == [({"A": "1", "B": "\xa0"},) * 2]
+
+
 def test_ambiguous_scalars_keep_their_text(run_ui: RunUi) -> None:
     expected = {"A": "no", "B": "007", "C": "", "D": "12e3", "E": "two words"}
     files = {

@@ -11,9 +11,9 @@ from holdfast.client.local_errors import LocalError
 EXPANSION_BYTES_MAX = 1024 * 1024
 """How much text the references of one file may insert. Each line could otherwise double the size of a value."""
 
-_NEXT_ENTRY = re.compile(r"^[ \t]*+[^#\n]", re.MULTILINE)
+_NEXT_ENTRY = re.compile(r"^[ \t\f\xa0]*+[^#\n]", re.MULTILINE)
 _ASSIGNMENT = re.compile(
-    r"[ \t]*+(?:export[ \t]++)?(?P<name>[\w.\[\]-]++)[ \t]*+(?:=|:[ \t])[ \t]*+"
+    r"[ \t\f\xa0]*+(?:export[ \t]++)?(?P<name>[\w.\[\]-]++)[ \t\xa0]*+(?:=|:[ \t])[ \t]*+"
     r"(?:'(?P<joined>[^']*+(?<!\\)(?:'(?:\\['\\]|\"'\")'[^']*+)+)'"  # as only a shell writes it: 'it'\''s'
     r"|(?P<quote>[\"'])(?P<quoted>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)(?:#[^\n]*+)?)?"
     r"(?P<rest>[^\n]*?)(?=(?<=[ \t])#|\n|\Z)",

@@ -5,8 +5,8 @@ import { errorAt } from "./errors";
 /** How much text the references of one file may insert. Each line could otherwise double the size of a value. */
 const EXPANSION_BYTES_MAX = 2 ** 20;
 
-const IGNORED = /(?:[ \t\n]+|#[^\n]*)*/y;
-const NAME = /(?:export[ \t]+)?([\p{L}\p{N}_.[\]-]+)[ \t]*(?:=|:[ \t])[ \t]*/uy;
+const IGNORED = /(?:[ \t\f\xa0\n]+|#[^\n]*)*/y;
+const NAME = /(?:export[ \t]+)?([\p{L}\p{N}_.[\]-]+)[ \t\xa0]*(?:=|:[ \t])[ \t]*/uy;
 /** Single-quoted parts that are joined as only a shell does it: 'it'\''s'. */
 const JOINED = /'([^']*(?<!\\)(?:'(?:\\['\\]|"'")'[^']*)+)'/y;
 const QUOTED = /(["'])((?:\\.|(?!\1)[^\\])*)\1(?:#[^\n]*)?/sy;
