@@ -54,8 +54,8 @@ def kill_on_exit(pid: int) -> None:
 @functools.cache
 def _watcher() -> int:
     """Start this process's watcher on first use, and return the descriptor of the socket to it."""
-    if sys.platform != "linux":
-        raise NotImplementedError("only Linux has pidfds")
+    if sys.platform != "linux":  # type checkers skip the rest on other systems
+        raise AssertionError("kill_on_exit starts a watcher only on Linux")
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     with theirs:
         os.posix_spawn(
@@ -70,8 +70,8 @@ def _watcher() -> int:
 
 def watch(parent: socket.socket) -> None:
     """Run the watcher: collect pidfds until the socket closes, then kill the remaining processes."""
-    if sys.platform != "linux":
-        raise NotImplementedError("only Linux has pidfds")
+    if sys.platform != "linux":  # type checkers skip the rest on other systems
+        raise AssertionError("kill_on_exit starts a watcher only on Linux")
     with selectors.DefaultSelector() as ready:
         ready.register(parent, selectors.EVENT_READ)
         running: set[int] = set()
