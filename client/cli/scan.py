@@ -113,7 +113,8 @@ def _proposal(file: str, to: str) -> str:
     base = to.strip("/") or f"secret/{Path.cwd().name}"
     inside = [part.strip(".") for part in path.parts if part.strip(".") and part != path.anchor]
     target = "/".join([base, *(inside if not path.is_absolute() else inside[-1:])])
-    return f"holdfast scan -extract {shlex.quote(file)} | holdfast kv put {shlex.quote(target)} -"
+    source = path.as_posix()  # a backslash would get single quotes, which cmd.exe does not remove
+    return f"holdfast scan -extract {shlex.quote(source)} | holdfast kv put {shlex.quote(target)} -"
 
 
 def _as_json(

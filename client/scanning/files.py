@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import tempfile
 from collections import Counter
@@ -13,11 +12,12 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from holdfast.client.scanning.text import text_of
+from holdfast.client.system.programs import find_installed
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 """The size of the largest file that is scanned."""
 
-_GIT = ("git", "-c", "core.fsmonitor=false")  # the scanned repository could set it to run a program
+_GIT_OPTIONS = ("-c", "core.fsmonitor=false")  # the scanned repository could set it to run a program
 
 
 @dataclass
@@ -76,20 +76,21 @@ class Files:
 
 def _listed_by_git(folder: Path) -> list[str] | None:
     """Return the files that git tracks or would add, or None without git. Works outside a repository too."""
-    if shutil.which("git") is None:
+    git = find_installed("git")
+    if git is None:
         return None
-    listed = _git(folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+    listed = _git(git, folder, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
     if listed is not None:
         return listed
     with tempfile.TemporaryDirectory(prefix="holdfast-scan-") as empty:
-        if _git(folder, "init", "--quiet", "--bare", empty) is None:
+        if _git(git, folder, "init", "--quiet", "--bare", empty) is None:
             return None
         place = ("--git-dir", empty, "--work-tree", ".")
-        return _git(folder, *place, "ls-files", "-z", "--others", "--exclude-standard")
+        return _git(git, folder, *place, "ls-files", "-z", "--others", "--exclude-standard")
 
 
-def _git(folder: Path, *arguments: str) -> list[str] | None:
+def _git(git: str, folder: Path, *arguments: str) -> list[str] | None:
     """Run git and return the distinct names that it prints, or None if it fails."""
-    ran = subprocess.run([*_GIT, *arguments], cwd=folder, capture_output=True, check=False)  # noqa: S603
+    ran = subprocess.run([git, *_GIT_OPTIONS, *arguments], cwd=folder, capture_output=True, check=False)  # noqa: S603
     names = os.fsdecode(ran.stdout).split("\0") if ran.returncode == 0 else None
     return None if names is None else sorted({name for name in names if name})

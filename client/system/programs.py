@@ -16,6 +16,18 @@ from holdfast.client.system import signals, unix_error
 from holdfast.client.system.process import exit_now
 
 
+def find_installed(name: str) -> str | None:
+    """Return a program's path from the absolute directories of PATH, or None.
+
+    Windows would search the working directory first, and so run a git.exe that came with a cloned repository.
+    """
+    file_name = f"{name}.exe" if sys.platform == "win32" else name
+    for directory in map(Path, os.get_exec_path()):
+        if directory.is_absolute() and (program := shutil.which(str(directory / file_name))):
+            return program
+    return None
+
+
 def start(command: Sequence[str], environment: Mapping[str, str]) -> subprocess.Popen[bytes]:
     """Start a program that inherits this process's streams and inheritable descriptors."""
     if sys.platform == "win32":

@@ -7,7 +7,6 @@ import codecs
 import gzip
 import io
 import lzma
-import shutil
 import subprocess
 import sys
 import zlib
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import IO, Any, cast
 
 from holdfast.client.local_errors import LocalError
+from holdfast.client.system.programs import find_installed
 
 STANDARD_INPUT = Path("-")
 
@@ -67,7 +67,7 @@ def _head(stream: IO[bytes]) -> bytes:
 
 
 def _find_zstd(file: Path) -> str:
-    program = shutil.which("zstd")
+    program = find_installed("zstd")
     if program is None or file == STANDARD_INPUT or not file.is_file():
         raise LocalError(
             f"{file} is compressed with Zstandard, which needs a regular file and the zstd program: install it, or"

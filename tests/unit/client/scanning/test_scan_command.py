@@ -1,14 +1,16 @@
 """`holdfast scan`: file encodings, gitignore rules and secret extraction."""
 
 import json
+import os
 import re
 import subprocess
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from unittest import mock
 
 import pytest
 from support.command import CommandResult, run_cli
 
+from holdfast.client.cli import scan as scan_command
 from holdfast.client.scanning import files
 
 PAGE = Path(__file__).parents[4] / "docs/reference/scan.md"
@@ -179,3 +181,20 @@ def test_extract_names_the_sensitive_settings_that_it_omits(folder: Path) -> Non
     ended = scan("-extract a.env")
     assert ended.json == {"DB_PASSWORD": VALUE}
     assert ended.err.endswith("secrets: ADMIN_PASSWORD.\n")
+
+
+def test_git_in_the_scanned_directory_is_not_run(folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (folder / "git").write_text("#!/bin/sh\ntouch ran\n")
+    (folder / "git").chmod(0o755)
+    (folder / ".gitignore").write_text("ignored.env\n")
+    for name in ("app.env", "ignored.env"):
+        (folder / name).write_text(f"DB_PASSWORD={VALUE}\n")
+    monkeypatch.setenv("PATH", ".", prepend=os.pathsep)  # the search order of Windows
+    assert places(scan("-format=json .")) == ["app.env:1"]
+    assert not (folder / "ran").exists()
+
+
+def test_suggested_command_needs_no_quotes_for_a_windows_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(scan_command, "Path", PureWindowsPath)
+    command = scan_command._proposal(r"config\.env", "secret/shop")
+    assert command == "holdfast scan -extract config/.env | holdfast kv put secret/shop/config/env -"
