@@ -1,4 +1,4 @@
-"""The last release's client tests pass unchanged, with its client, against nodes of the current build."""
+"""The last release's client tests pass, with its client, against nodes of the current build."""
 
 import os
 import subprocess
@@ -10,6 +10,15 @@ from support.checkout import ROOT
 from support.released import LAST_RELEASE, RELEASED, RELEASES, extract
 
 pytestmark = pytest.mark.slow
+
+CORRECTED = {
+    # A rotation policy was returned in another form than it was written in.
+    "gateways/azure/test_azure_clients.py": (
+        'time_after_create) == ("P90D", "P60D")',
+        'time_before_expiry) == ("P90D", "P30D")',
+    ),
+}
+"""The release's assertions of a wrong result, each with its replacement. The change log names each correction."""
 
 
 @pytest.mark.parametrize(
@@ -23,6 +32,9 @@ def test_client_tests_of_the_last_release_pass(directories: str, tmp_path: Path)
     release = tmp_path / "release"
     for kind in ("source", "tests"):
         extract(f"{kind}-{RELEASES[LAST_RELEASE]}.tar.xz", release)
+    for name, (wrong, right) in CORRECTED.items():
+        file = release / "tests/integration" / name
+        file.write_text(file.read_text().replace(wrong, right))
     for installed in (".venv", "tests/clients"):  # third-party programs
         (release / installed).symlink_to(ROOT / installed)
     environment = os.environ | {
