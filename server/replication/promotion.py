@@ -36,6 +36,11 @@ _TWO_PRIMARIES = (
     "stop-writes-after is not set, so there may be two primaries: unless the old primary is stopped or demoted, it"
     " accepts writes, rotates passwords and revokes leases until this cluster reaches it."
 )
+_SHARED_FENCE = (
+    "For stop-writes-after, the performance primary counts a performance secondary and its DR secondaries as one"
+    " cluster, and keeps writing while any of them follows it. Before you make one of them the performance primary,"
+    " stop any other that acts as the performance secondary, and promote no other until it follows the new primary."
+)
 _SETTING_NOT_KEPT = (
     "At feature level 1, a promoted cluster does not keep stop-writes-after: set it again once a secondary follows."
 )
@@ -158,7 +163,11 @@ class Promoter:
         return report, tuple(warnings)
 
     def _fencing_warnings(self) -> list[str]:
-        following = self._replication.state_tracker.following
-        if following is None or not following.stop_writes_after_s:
-            return [_TWO_PRIMARIES]
-        return [] if compatibility.inherits_write_fence(self._raft.state.feature_level) else [_SETTING_NOT_KEPT]
+        tracker = self._replication.state_tracker
+        upstream = None if tracker.current is None else tracker.current.upstream
+        warnings = [_SHARED_FENCE] if upstream is not None and upstream.stop_writes_after_s else []
+        if tracker.following is None or not tracker.following.stop_writes_after_s:
+            return [_TWO_PRIMARIES, *warnings]
+        if not compatibility.inherits_write_fence(self._raft.state.feature_level):
+            return [_SETTING_NOT_KEPT, *warnings]
+        return warnings

@@ -30,6 +30,8 @@ class History:
     states: each with the logical time at which it began.
     fence_s: the value of `stop-writes-after` that all secondaries know; None if that is uncertain.
     fenced_by: the secondary whose promotion must have stopped this primary; empty if there is none.
+    fenced_as: that secondary's ID.
+    shared_ids: the IDs of replaced performance secondaries. Two clusters may report under each, so neither fences.
     revoked: the clusters that this primary may have revoked.
     filters: the denied paths for each secondary ID; an ID is missing if its filter is uncertain.
     """
@@ -38,6 +40,8 @@ class History:
     states: list[tuple[int, State]]
     fence_s: int | None = None
     fenced_by: str = ""
+    fenced_as: str = ""
+    shared_ids: set[str] = field(default_factory=set)
     revoked: set[str] = field(default_factory=set)
     filters: dict[str, tuple[str, ...]] = field(default_factory=dict)
 

@@ -44,6 +44,7 @@ async def recover(world: World) -> None:
     model.deletions_are_durable = True
     history.fence_s, history.fenced_by = primary.replication_state.stop_writes_after_s, ""
     history.revoked.clear()
+    history.shared_ids.clear()
     world.topology_changes.clear()
 
 

@@ -56,7 +56,7 @@ def run_seed(seed: int) -> Result:
 
 
 async def _run(world: World) -> None:
-    await _set_up(world)
+    await set_up(world)
     await _take_steps(world)
     world.trace.add("final recovery")
     await recovery.recover(world)
@@ -85,7 +85,7 @@ async def _take_steps(world: World) -> None:
             break
 
 
-async def _set_up(world: World) -> None:
+async def set_up(world: World) -> None:
     """Create the primary london, its DR secondaries paris and berlin, and its performance secondary rome."""
     london = world.london
     root_tokens = {cluster: await cluster.initialize() for cluster in world.clusters}

@@ -22,7 +22,7 @@ from support.replication_sim.model import State, allows, to_state
 from support.replication_sim.world import FILTERED_MOUNTS, BaseWorld, NotApplicable, World, describe
 
 from holdfast.client.cli.operator.keys import decode_token
-from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
     Conflict,
@@ -91,6 +91,8 @@ async def promote_cluster(world: World, cluster: Cluster) -> None:
     world.counts["promotion during a copy"] += cluster.copying
     # A performance secondary keeps the limit for its own DR secondaries, if its primary has none.
     own_fence_s = cluster.replication_state.stop_writes_after_s if cluster.replication_state.upstream else 0
+    if following.upstream is not None:
+        _share_id(world, following.upstream)
     returned = await _send_promotion(world, cluster)
     await start_cluster(world, cluster)
     if not await world.wait_until(lambda: not (cluster.following and cluster.following.promoting), 10):
@@ -103,8 +105,8 @@ async def promote_cluster(world: World, cluster: Cluster) -> None:
     if previous is not None and previous.fence_s is not None and cluster.name not in previous.revoked:
         if cluster.replication_state.stop_writes_after_s != (previous.fence_s or own_fence_s):
             raise Violation(f"fencing: {cluster} did not keep stop-writes-after")
-        if previous.fence_s and returned:
-            previous.fenced_by = cluster.name
+        if previous.fence_s and returned and following.secondary_id not in previous.shared_ids:
+            previous.fenced_by, previous.fenced_as = cluster.name, following.secondary_id
             world.counts["fenced promotion"] += 1
     values = await world.read_all(cluster, model.paths)
     world.trace.add(f"    {cluster} has {' '.join(f'{path}={value}' for path, value in values.items() if value)}")
@@ -128,6 +130,14 @@ def _states_before_promotion(world: World, cluster: Cluster, held: str, followed
             state for epoch in (held, followed) if epoch in histories for state in histories[epoch].states_since(since)
         ]
     return [state for history in histories.values() for state in history.states_since(world.model.converged_at)]
+
+
+def _share_id(world: World, replaced: ReplicationState) -> None:
+    """Record that a second cluster may report to the primary under the ID of a performance secondary."""
+    if (history := world.model.histories.get(replaced.epoch.id)) is not None:
+        history.shared_ids.add(replaced.secondary_id)
+        if history.fenced_as == replaced.secondary_id:
+            history.fenced_by = ""
 
 
 async def _send_promotion(world: World, cluster: Cluster) -> bool:
