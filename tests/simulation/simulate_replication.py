@@ -34,6 +34,8 @@ SCENARIOS = {
 """The module of each scenario."""
 
 PROGRESS_SEEDS = 50
+FAILURES_MAX = 5
+"""A run takes minutes, so it reports several failures before it stops."""
 
 
 def parse_seeds(text: str) -> range:
@@ -59,7 +61,7 @@ def run_seeds(scenario: str, seeds: range, *, keep_going: bool) -> int:
         if result.violation:
             failed += 1
             print(f"seed {seed}: {result.violation}" if keep_going else result.report(), flush=True)
-            if not keep_going:
+            if failed == FAILURES_MAX and not keep_going:
                 break
         elif len(seeds) == 1:
             print("\n".join(result.trace))
