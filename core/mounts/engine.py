@@ -297,7 +297,8 @@ class MountsEngine:
         binary: Any = self._plugins[kind].get(BINARY_TYPE)
         version = _plugin_version(ctx)
         is_built_in = name in self._plugins[kind] or (kind, name) in ALIASES
-        selects_version = bool(version) if ctx.like_vault else is_version(version)  # Vault rejects an invalid one
+        # Vault rejects an invalid version in `config`, and ignores one beside it.
+        selects_version = is_version(version) or (ctx.like_vault and (ctx.data["config"] or {}).get("plugin_version"))
         if binary is None or not _TYPE.fullmatch(name) or (is_built_in and not selects_version):
             return None
         plugin: BinaryPlugin | None = await binary.find(kind, name, version)
