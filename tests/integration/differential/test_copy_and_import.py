@@ -126,8 +126,11 @@ def test_copy_equals_import(servers: Servers, count: int | None) -> None:
                 problems.append((path, found))
         devices = [{**api.read("sys/audit")["team-file/"], "created_time": ""} for api in (imported, copied)]
         assert devices[0] == devices[1]
-        findings = select_findings(import_report["findings"], "batch token")
-        own = select_findings(copy_report["left_out"], "manual step")
+        # Both report the default issuer, but only the import keeps it.
+        for report in (import_report["findings"], copy_report["left_out"]):
+            assert "OIDC issuer" in {item["kind"] for item in report}
+        findings = select_findings(import_report["findings"], "batch token", "OIDC issuer")
+        own = select_findings(copy_report["left_out"], "manual step", "OIDC issuer")
         problems += sorted(own - findings)
         problems += [item for item in sorted(findings - own) if not is_noted(item, entries, manual)]
         if problems:
