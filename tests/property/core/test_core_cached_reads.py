@@ -5,7 +5,7 @@ import contextlib
 from typing import Any
 
 import hypothesis.strategies as st
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from support.core_node import CoreNode
 from support.examples import examples
 from support.read_front import without_caches
@@ -81,6 +81,7 @@ class Device:
     steps=st.lists(st.sampled_from(sorted(HAPPENS)), min_size=1, max_size=8),
     ttl_h=st.sampled_from([1, 3, 24]),
 )
+@example(steps=["one secret denied", "one secret allowed"], ttl_h=1)
 def test_cached_read_equals_uncached(steps: list[str], ttl_h: int) -> None:
     async def main() -> None:
         device = Device()

@@ -192,10 +192,13 @@ async def test_a_restore_empties_the_caches_of_the_workers() -> None:
         await worker.ask("update", SECRET, value("saved"))
         saved = dict(node.consensus.records)
         await worker.ask("update", SECRET, value("newer"))
-        assert await read(worker) == "newer"
+        token = await node.token_by("auth/token/create")
+        assert [await read(worker, token=token) for _ in range(3)] == ["newer"] * 3
         node.consensus.restore(saved)
         node.core.clear_caches()
         assert await read(worker) == "saved"
+        with pytest.raises(Unauthenticated):
+            await read(worker, token=token)
 
 
 async def test_a_sealed_worker_has_no_keys() -> None:
