@@ -204,8 +204,9 @@ bench-results: bench-fleet ## the same as bench-fleet
 # Outside the checkout, because a node writes no audit log into its program's directory.
 CHAOS_REPORTS ?= $(HOME)/.cache/holdfast/chaos-reports
 
-chaos: dev ## run every chaos scenario and self-check (SEED=1; FROM=an older installation, for upgrades): up to 30 minutes
-	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) $(if $(FROM),--from $(FROM)) --out $(CHAOS_REPORTS)/all-$(SEED)
+chaos: dev ## run every chaos scenario and self-check (SEED=1; upgrades start from the last release, or from the installation FROM)
+	@$(if $(FROM),,PYTHONPATH=tests $(BIN)/python -P -m tiers.last_release $(VENV)/last-release)
+	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) --from $(or $(FROM),$(VENV)/last-release) --out $(CHAOS_REPORTS)/all-$(SEED)
 
 chaos-results: ## write chaos/RESULTS.md from the last `make chaos` with this SEED
 	@$(BIN)/holdfast-chaos results $(CHAOS_REPORTS)/all-$(SEED) --write chaos/RESULTS.md
