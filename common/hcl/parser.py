@@ -152,7 +152,7 @@ def _number(token: Token) -> int | float:
     _, text, at = token
     if len(text) > _NUMBER_CHARS_MAX:
         reject(at, "the number is too long")
-    if len(text) < 16 and text.isdigit():
+    if text.isdigit():
         return int(text, 8 if text[0] == "0" and len(text) > 1 else 10)
     number = json.loads(text)
     assert isinstance(number, int | float)

@@ -187,3 +187,8 @@ def test_each_item_of_a_list_is_compared(value: object, denied: bool, allowed: b
 
 def test_the_end_marker_of_a_plain_heredoc_may_be_indented() -> None:
     assert hcl.parse("x = <<END\n  text\n  END\n").items[0].value.value == "  text\n  "
+
+
+@pytest.mark.parametrize("digits", [1, 14, 15, 40])
+def test_a_leading_zero_makes_a_number_of_any_length_octal(digits: int) -> None:
+    assert hcl.parse(f"x = 0{'7' * digits}").items[0].value.value == 8**digits - 1
