@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from pathlib import Path
 
 from holdfast.chaos import report
 from holdfast.chaos.campaign import Campaign
@@ -14,10 +15,11 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
     """Render the page as Markdown."""
     scenarios = [outcome for outcome in outcomes if not outcome.caught_by]
     checks = [outcome for outcome in outcomes if outcome.caught_by]
+    commands = campaign.command.replace(f" {Path.home()}/", " ~/").split("; ")
     parts = [
         "# Results of the chaos harness",
         "Written by `holdfast-chaos results` from the reports of:",
-        "\n".join(f"    {command}" for command in campaign.command.split("; ")),
+        "\n".join(f"    {command}" for command in commands),
         "\n".join(
             [
                 f"- seed: {campaign.seed}",

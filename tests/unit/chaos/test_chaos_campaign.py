@@ -122,6 +122,11 @@ def test_parts_are_combined_only_if_they_ran_the_same_commit(tmp_path: Path) -> 
         campaign.read_parts([tmp_path / "a", tmp_path / "other"])
 
 
+def test_results_page_does_not_name_the_home_directory() -> None:
+    ran = msgspec.structs.replace(CAMPAIGN, command=f"holdfast-chaos run --out {Path.home()}/reports")
+    assert "--out ~/reports" in campaign_report.page(ran, [made("kept")])
+
+
 def test_results_page_names_seed_machine_commit_and_failures() -> None:
     page = campaign_report.page(
         CAMPAIGN,
