@@ -15,8 +15,9 @@ from holdfast.chaos.bugs import BUGS
 ROOT = Path(__file__).resolve().parents[3]
 
 _WORKER_SIMULATION = (
-    "tests/simulation/test_follower_writes_simulation.py::test_killed_paused_and_partitioned_workers_are_safe[0]"
+    "tests/simulation/test_follower_writes_simulation.py::test_killed_paused_and_partitioned_workers_are_safe"
 )
+"""All its seeds, because each change to the product changes which of them expose a bug."""
 
 _KILLED_BY = {mutant.name: mutant.tests for mutant in MUTANTS}
 
@@ -46,7 +47,7 @@ def test_every_bug_has_a_test_of_its_effect() -> None:
 def test_bug_breaks_the_behavior_that_it_names(bug: str, tmp_path: Path) -> None:
     source = patched_source.copy(tmp_path, BUGS[bug].patches, f"bug.{bug}")
     run = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "--tb=line", "-p", "no:cacheprovider", FAILING_TESTS[bug]],
+        [sys.executable, "-m", "pytest", "-xq", "--tb=line", "-p", "no:cacheprovider", FAILING_TESTS[bug]],
         env={**os.environ, "PYTHONPATH": str(source)},
         cwd=ROOT,
         capture_output=True,
