@@ -19,6 +19,7 @@ import click
 
 from holdfast.benchmarks.machine import describe
 from holdfast.benchmarks.processes import cpu_s, peak_resident_mib
+from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.started_vault import StartedVault
 from holdfast.client.local import LocalCluster
 
@@ -42,7 +43,10 @@ def vault_snapshot(secrets: int, tokens: int, nodes: int, output_format: str, *,
     with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as folder, contextlib.ExitStack() as stack:
         machine = describe(Path(folder))
         file = Path(folder, "vault.snap")
-        vault = StartedVault(Path(folder, "vault"), 1, bulk_load=True) if verify else None
+        try:
+            vault = StartedVault(Path(folder, "vault"), 1, bulk_load=True) if verify else None
+        except ServerError as error:
+            raise click.ClickException(str(error)) from error
         if vault is not None:
             stack.callback(vault.close)
         unseal_key, token_ids = _generate(file, secrets, tokens, vault)

@@ -98,7 +98,8 @@ def test_a_snapshot_import_is_measured_and_its_result_is_checked() -> None:
 @pytest.mark.requires("vault")
 def test_the_verification_of_a_snapshot_import_is_measured() -> None:
     options = ("--secrets=1500", "--tokens=1200", "--nodes=1", "--verify", "--format=json")  # two pages of each
-    verification = json.loads(bench("vault-snapshot", *options))["verification"]
+    search = f"{os.environ['PATH']}:{Path(vault_command()).parent}"
+    verification = json.loads(bench("vault-snapshot", *options, PATH=search))["verification"]
     assert all(verification[name] > 0 for name in ("seconds", "command_cpu_s", "nodes_cpu_s", "vault_cpu_s"))
 
 
