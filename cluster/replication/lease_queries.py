@@ -27,6 +27,9 @@ _HOP_S = 1.0
 
 _TTL_S = TIMEOUT_S + 4 * _HOP_S
 
+_UNKNOWN_PRIMARY = "unknown"
+"""The ID for the primary of a detached secondary. No cluster answers under it, but that primary may have leases."""
+
 _QUERIES_MAX = 256
 """Bounds the size of a report. Further queries stay unanswered."""
 
@@ -49,8 +52,9 @@ class LeaseQueries:
         following = state.following
         secondaries = state.secondaries if following is None else following.siblings
         found = {one.site.cluster_id: f"the secondary {one.id}" for one in secondaries if one.mode is Mode.PERFORMANCE}
-        if following is not None and following.primary is not None:
-            found[following.primary.cluster_id] = "the primary"
+        if following is not None:
+            primary = following.primary if following.superseded is None else following.superseded.site
+            found[_UNKNOWN_PRIMARY if primary is None else primary.cluster_id] = "the primary"
         return found
 
     async def ask(self, prefix: str, mounts: Mapping[str, str]) -> Mapping[str, bool | None]:

@@ -5,6 +5,7 @@ from functools import partial
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
 from support.core_node import run_due_work
@@ -12,6 +13,7 @@ from support.database_samples import FakeDriver
 from support.node.jobs import Counts
 from support.virtual_time import virtual
 
+from holdfast.cluster.replication.records import Superseded
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.leases.expiration_manager import ExpirationManager
@@ -255,6 +257,20 @@ async def test_revocation_by_prefix_succeeds_only_if_no_cluster_has_such_leases(
         assert engine.users == 0
         await asyncio.sleep(20)
         assert not any(cluster.replication.source.lease_queries.outgoing() for cluster in (first, last))
+
+
+@pytest.mark.parametrize("is_superseded", [True, False], ids=["superseded", "detached"])
+@virtual
+async def test_revocation_by_prefix_fails_at_a_secondary_between_two_primaries(is_superseded: bool) -> None:
+    async with primary_and_secondary(UsersEngine()) as (primary, secondary):
+        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
+        await primary.ask("read", "db/creds")
+        state = secondary.replication.state_tracker.current
+        successor = Superseded(site=state.primary, secondary_id=state.secondary_id, epochs=state.epochs, after=0)
+        between = replace(state, primary=None, superseded=successor if is_superseded else None)
+        await secondary.replication.transitions._store(between)
+        with pytest.raises(FailedPrecondition, match="the primary did not answer"):
+            await revoke_prefix(secondary, "db")
 
 
 @virtual
