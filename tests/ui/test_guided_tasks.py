@@ -241,6 +241,11 @@ def test_task_resumes_after_each_lost_response(
         guided.write(route.request.url.partition("/v1/")[2], route.request.post_data)
         return route.abort()
 
+    def keys(path: str) -> set[str]:
+        listing = f"{path}?list=true"
+        return set(guided.read(listing)["keys"]) if guided.status(listing) == 200 else set()
+
+    inherited = keys("identity/mfa/method")  # a namespace also lists the methods of its ancestors
     guided.add_users("ann")
     guided.preview(task, inputs)
     for path in ui.page.locator(".guided-steps summary code").all_inner_texts():
@@ -250,4 +255,4 @@ def test_task_resumes_after_each_lost_response(
         guided.preview(task, inputs)
     assert set(guided.statuses.all_inner_texts()) == {"Exists"}
     for path in collections:
-        assert len(guided.read(f"{path}?list=true")["keys"]) == 1, path
+        assert len(keys(path) - inherited) == 1, path
