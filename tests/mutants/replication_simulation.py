@@ -36,7 +36,7 @@ EXPECTED_VIOLATIONS = {
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
     "credentials": {
         "revocation_loses_its_connection": ("obligation",),
-        "revocation_not_awaited_by_unmount": ("revoked",),
+        "revocation_is_left_to_the_background": ("revoked",),
         "revocation_is_not_stored_first": ("agreement",),
         "revocation_gives_up": ("obligation",),
         "revocation_misses_moved_leases": ("revoked", "obligation"),

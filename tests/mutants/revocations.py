@@ -20,6 +20,17 @@ MUTANTS = (
         (f"{_OBLIGATIONS}removal_succeeds_only_when_the_credentials_are_gone",),
     ),
     Mutant(
+        "revocation_is_left_to_the_background",
+        "an unmount with a performance secondary succeeds while the mount's credentials still work",
+        Edit(
+            "core/leases/unmounting.py",
+            "Unmounter.remove",
+            "return Response(follow_up=finish)",
+            "await write_removal(txn)\nreturn Response()",
+        ),
+        (f"{_OBLIGATIONS}removal_succeeds_only_when_the_credentials_are_gone",),
+    ),
+    Mutant(
         "revocation_is_not_stored_first",
         "an interrupted revocation is forgotten, and leaves a valid lease whose credential may be gone",
         Edit("core/leases/synchronous.py", "claim", "entry.state is LeaseState.HELD", "False"),
