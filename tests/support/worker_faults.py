@@ -88,7 +88,8 @@ class WorkerSimulation(Simulation):
         await self._until_done("update", old, {"data": {"value": "old"}})
         await asyncio.sleep(0.5)  # so that even a worker with an injected bug has these writes
         request = partial(worker.request, token=token, timeout_s=10)
-        await request("read", old)
+        for _ in range(3):  # until the response is cached
+            await request("read", old)
         await request("update", f"{old}-other", {"data": {}})  # the worker caches the token and its policy
         paused = asyncio.create_task(worker.pause_at_next_batch())
         writing = asyncio.create_task(_outcome(request("update", held, {"data": {}}, node_retries=True)))
