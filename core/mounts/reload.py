@@ -64,7 +64,7 @@ async def _reload_mounts(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def _reload_plugin(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.fields["kind"] not in (*Kind, "database", "unknown"):
-        raise InvalidArgument("the plug-in type must be secret, auth, database or unknown", field="type")
+        raise InvalidArgument("the plug-in type must be secret, auth, database or unknown", field="kind")
     return await _reload_by_name(ctx, view, ctx.fields["kind"], ctx.fields["name"])
 
 

@@ -58,12 +58,19 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     (await view.feature_level()).require(FeatureLevel.V0_3, "config/zeroaddress")
     listed = await load_roles(view)
     for name in ctx.data["roles"]:
-        if "/" in name or await view.get(f"roles/{name}") is None:
+        if not await _role_exists(view, name):
             raise InvalidArgument("roles names a role that does not exist: create it at roles/<name>", field="roles")
         if name not in listed:
             await ctx.authorize(WRITE_ROLE, {"role": name}, implied={"cidr_list": "0.0.0.0/0,::/0"})
     save(view, _RECORD, ZeroAddress(roles=ctx.data["roles"]))
     return Response()
+
+
+async def _role_exists(view: StorageView, name: str) -> bool:
+    try:
+        return "/" not in name and await view.get(f"roles/{name}") is not None
+    except InvalidArgument:  # no record can have this name
+        return False
 
 
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
