@@ -32,6 +32,7 @@ class Order(enum.StrEnum):
     RIVAL_FIRST = "the rival first"
     SUBJECT_FIRST = "the subject first"
     BETWEEN = "the rival after the subject's first commit"
+    DURING = "the subject while the rival waits for an external system"
 
 
 async def run_subject(world: World, subject: Subject) -> Any:
@@ -106,6 +107,8 @@ class Race:
             await self._running_rival
         elif order is Order.BETWEEN:
             self.world.after_next_commit = self._start_rival
+        elif order is Order.DURING:
+            await self._start_rival()
         return await self._run_to_end()
 
     async def _run_interleaved(self, position: int) -> list[Fact] | None:
