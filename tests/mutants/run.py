@@ -2,7 +2,7 @@
 
     python -m mutants.run [--only NAME,...] [--each] [--jobs 2] [--seeds 12]
 
-Exit code 1 when a mutant survives, or when none of the tests named for it noticed it.
+Exit code 1 when a mutant survives, when none of the tests named for it noticed it, or when its tests gave no verdict.
 """
 
 from __future__ import annotations
@@ -30,11 +30,17 @@ ROOT = Path(__file__).resolve().parents[2]
 SCENES = ("tests/simulation/test_raft_scripts.py",)
 SIMULATION = ("tests/simulation/test_raft_simulation.py",)
 ALL = ("tests/unit/cluster/raft", "tests/property/cluster/raft", *SCENES, *SIMULATION)
-TIMEOUT_S = 300
-BASELINE_TIMEOUT_S = 1800
+TEST_TIMEOUT_S = 300
+TIMEOUT_S = 600
+"""For the tests of one mutant."""
+BASELINE_TIMEOUT_S = 3600
 """For the tests of all mutants together."""
 PASSED, FAILED = 0, 1
 """Pytest's exit codes. Any other code is inconclusive, because the mutant did not load."""
+
+
+class InconclusiveError(Exception):
+    """The tests neither passed nor failed. A timeout is no detection, because a busy machine causes one too."""
 
 
 @dataclass
@@ -44,6 +50,7 @@ class Verdict:
     caught_by: the first test that detected it; empty if none did.
     named: whether the mutant lists that test.
     scenes, simulation: whether each of these suites detects it alone; None if not run.
+    inconclusive: why the tests gave no verdict; empty if they did.
     """
 
     mutant: Mutant
@@ -52,10 +59,19 @@ class Verdict:
     seconds: float = 0.0
     scenes: bool | None = None
     simulation: bool | None = None
+    inconclusive: str = ""
 
     @property
     def good(self) -> bool:
         return bool(self.caught_by) and self.named
+
+    @property
+    def result(self) -> str:
+        if self.good:
+            return "caught"
+        if self.inconclusive:
+            return "NO VERDICT"
+        return "NOT BY A NAMED TEST" if self.caught_by else "SURVIVED"
 
 
 class Copy:
@@ -88,9 +104,12 @@ class Copy:
         self._environment.pop("HOLDFAST_REWRITE_SCRIPTS", None)
 
     def first_failure(self, tests: tuple[str, ...], timeout_s: int = TIMEOUT_S) -> str:
-        """Return the ID of the first failing test, or an empty string if all pass. Only CI's tests count."""
-        command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=no", "-p", "no:cacheprovider"]
-        command += ["-m", "not exhaustive", "--timeout", str(TIMEOUT_S // 3), *tests]
+        """Return the ID of the first failing test, or an empty string if all pass. Only CI's tests count.
+
+        Raises InconclusiveError if the tests time out or cannot run.
+        """
+        command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=line", "-p", "no:cacheprovider"]
+        command += ["-m", "not exhaustive", "--timeout", str(TEST_TIMEOUT_S), *tests]
         try:
             ran = subprocess.run(
                 command,
@@ -102,12 +121,12 @@ class Copy:
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            return f"{tests[0]} (did not end in {timeout_s} s)"
+            raise InconclusiveError(f"the tests did not end in {timeout_s} s") from None
         if ran.returncode == PASSED:
             return ""
         failed = re.search(r"^FAILED (\S+)", ran.stdout, re.MULTILINE)
-        if ran.returncode != FAILED or failed is None:
-            raise RuntimeError(f"pytest gave no verdict:\n{ran.stdout}\n{ran.stderr}")
+        if ran.returncode != FAILED or failed is None or "from pytest-timeout" in ran.stdout:
+            raise InconclusiveError(f"a test timed out or could not run:\n{ran.stdout}\n{ran.stderr}")
         return failed.group(1)
 
     def judge(self, mutant: Mutant, *, each: bool) -> Verdict:
@@ -125,6 +144,8 @@ class Copy:
             if each:
                 verdict.scenes = bool(self.first_failure(SCENES))
                 verdict.simulation = bool(self.first_failure(SIMULATION))
+        except InconclusiveError as error:
+            return Verdict(mutant, "", named=False, seconds=time.monotonic() - began_s, inconclusive=str(error))
         finally:
             source.write_text(text)
         return verdict
@@ -160,17 +181,17 @@ def judged(mutants: list[Mutant], *, each: bool, jobs: int, seeds: int) -> Itera
 
 def show(verdict: Verdict) -> None:
     """A row of the table."""
-    noticed = "NOT BY A NAMED TEST" if verdict.caught_by else "SURVIVED"
-    result = "caught" if verdict.good else noticed
     also = "".join(
         f" {name} {'yes' if caught else 'no'};"
         for name, caught in (("scenes", verdict.scenes), ("simulation", verdict.simulation))
         if caught is not None
     )
     test = verdict.caught_by.rpartition("/")[2] or "-"
-    print(f"{verdict.mutant.name:44} {result:8} {verdict.seconds:6.1f} s {also} {test}", flush=True)
+    print(f"{verdict.mutant.name:44} {verdict.result:8} {verdict.seconds:6.1f} s {also} {test}", flush=True)
     if not verdict.good:
         print(f"    {verdict.mutant.edit.file}: {verdict.mutant.harm}", flush=True)
+    if verdict.inconclusive:
+        print(f"    {verdict.inconclusive}", flush=True)
 
 
 def main() -> int:
@@ -186,7 +207,11 @@ def main() -> int:
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         named = tuple(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
-        failing = Copy(Path(folder), seeds=chosen.seeds).first_failure(named, BASELINE_TIMEOUT_S)
+        try:
+            failing = Copy(Path(folder), seeds=chosen.seeds).first_failure(named, BASELINE_TIMEOUT_S)
+        except InconclusiveError as error:
+            print(f"Without any mutant, {error}")
+            return 1
         if failing:
             print(f"{failing} fails without any mutant")
             return 1
