@@ -39,7 +39,7 @@ class Request:
 class ProxyResponse:
     """An HTTP response.
 
-    body: an iterable of chunks if it is long or of unknown length.
+    body: an iterable of chunks if it is streamed, which JSON never is.
     after_send: called when the response has been sent, or the client has disconnected.
     """
 

@@ -25,7 +25,7 @@ from holdfast.common.clock import elapsed_s
 from holdfast.common.http import Connection, TimedOut, UntrustedCertificate, translate
 
 WHOLE_BYTES_MAX = 8 * 1024 * 1024
-"""Responses up to this size are buffered. Larger ones, and those of unknown size, are streamed."""
+"""A response other than JSON is streamed if it is larger, or of unknown size."""
 
 IDLE_MAX, IDLE_S_MAX = 32, 60.0
 """The number of idle connections per node, and their idle timeout."""
@@ -163,7 +163,7 @@ class Nodes:
             connection.endheaders(attempts.request.body or None)
             response = connection.getresponse()
             found = tuple((name, value) for name, value in response.getheaders() if name.lower() not in _HOP_BY_HOP)
-            if response.length is None or response.length > WHOLE_BYTES_MAX:
+            if _is_streamed(response):
                 sock.settimeout(None)
                 return ProxyResponse(response.status, found, _pieces(target, connection, response))
             body = response.read()
@@ -213,6 +213,16 @@ def _has_ended(sock: socket.socket | None) -> bool:
     except OSError:
         pass
     return True
+
+
+def _is_streamed(response: http.client.HTTPResponse) -> bool:
+    """Return whether to pass a response on while it arrives.
+
+    JSON is read whole, because the proxy redacts and caches it, and a load balancer may remove its length.
+    """
+    if response.headers.get_content_type() == "application/json":
+        return False
+    return response.length is None or response.length > WHOLE_BYTES_MAX
 
 
 def _pieces(

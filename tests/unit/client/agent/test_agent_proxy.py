@@ -23,7 +23,7 @@ from holdfast.client.agent.proxy import lease_cache, server
 from holdfast.client.agent.proxy import proxy as proxying
 from holdfast.client.agent.proxy.lease_cache import LeaseCache
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
-from holdfast.client.agent.proxy.nodes import Nodes
+from holdfast.client.agent.proxy.nodes import WHOLE_BYTES_MAX, Nodes
 from holdfast.client.agent.proxy.proxy import Proxy
 from holdfast.client.agent.proxy.server import Listener
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ListenerSettings, ProxySettings, ServerTls
@@ -329,6 +329,29 @@ def test_auto_auth_token_is_hidden_in_every_spelling_of_the_path(tmp_path: Path,
             node.responses = [answer(data={"id": "own"}), answer(auth={"client_token": "own", "accessor": "a"})]
             assert json.loads(ask(path.format("lookup"))[1]) == {"data": {}}
             assert json.loads(ask(path.format("renew"))[1]) == {"auth": {"client_token": "", "accessor": ""}}
+
+
+def chunked(response: ProxyResponse) -> ProxyResponse:
+    return ProxyResponse(response.status, response.headers, iter([response.body[:5], response.body[5:]]))
+
+
+def test_auto_auth_token_is_hidden_in_chunked_and_long_responses(tmp_path: Path, node: Node) -> None:
+    node.responses = [chunked(answer(data={"id": "own"})), answer(data={"id": "own"}, warnings=["x" * WHOLE_BYTES_MAX])]
+    with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING) as ask:
+        assert [json.loads(ask("/v1/auth/token/lookup-self")[1])["data"] for _ in range(2)] == [{}, {}]
+
+
+def test_chunked_lease_is_cached(tmp_path: Path, node: Node) -> None:
+    node.responses = [chunked(lease(1, 3600)), chunked(lease(2, 3600))]
+    with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING, keeps=True) as ask:
+        assert [json.loads(ask("/v1/db/creds/web")[1])["data"] for _ in range(2)] == [{"n": 1}] * 2
+
+
+def test_chunked_rejection_of_the_token_is_reported_to_agent(tmp_path: Path, node: Node) -> None:
+    reported: list[int] = []
+    node.responses = [chunked(ProxyResponse(403, JSON, b'{"errors":["permission denied: invalid token"]}'))]
+    with proxy(tmp_path, node.address, token_mode=AutoAuthTokenMode.MISSING, ended=lambda: reported.append(1)) as ask:
+        assert (ask()[0], reported) == (403, [1])
 
 
 def test_expired_token_is_reported_to_agent(tmp_path: Path, node: Node) -> None:
