@@ -63,7 +63,7 @@ def with_token(path: str, response: Response, request: Mapping[str, Any], own: s
     """
     if "auth/token/" not in path or response.mount_type not in _TOKEN_STORE:
         return response
-    token = request.get("token") or own
+    token = own if path.endswith("-self") else request.get("token") or own
     if path.endswith(_LOOKUPS) and response.data is not None:
         return msgspec.structs.replace(response, data={"id": token, **response.data})
     if path.endswith("auth/token/lookup-accessor") and response.data is not None:

@@ -95,3 +95,11 @@ def test_secret_named_like_a_token_lookup_is_unchanged(curl: Curl, running: Runn
     assert "id" not in data(curl(path, "-d", '{"data": {"a": "1"}}'))
     assert [set(data(curl(path))) for _ in range(3)] == [{"data", "metadata"}] * 3
     assert data(curl("auth/token/lookup-self"))["id"] == running.token
+
+
+def test_self_paths_ignore_a_token_parameter(curl: Curl) -> None:
+    creation = curl("auth/token/create", "-d", '{"policies": ["default"], "ttl": "1h"}')
+    token = json.loads(creation[1])["auth"]["client_token"]
+    assert data(curl("auth/token/lookup-self?token=other", token=token))["id"] == token
+    renewal = curl("auth/token/renew-self", "-d", '{"token": "other"}', token=token)
+    assert json.loads(renewal[1])["auth"]["client_token"] == token
