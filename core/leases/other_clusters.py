@@ -25,6 +25,10 @@ from holdfast.storage.transaction import Transaction
 
 _EXAMINED_MAX = 100
 _BARRIER_TIMEOUT_S = 2.0
+_RECONNECT = (
+    "A cluster answers only while replication is connected: see `holdfast operator replication status`, then use"
+    " update-primary on a detached secondary, or revoke-secondary for a lost one"
+)
 
 
 class OtherClusters(Protocol):
@@ -55,15 +59,17 @@ def with_confirmation(response: Response, others: OtherClusters, prefix: str, mo
 
     async def confirm(commit: Commit) -> Sequence[str]:
         warnings = () if response.follow_up is None else await response.follow_up(commit)
+        answers = await others.ask(prefix, mounts)
         pending = [
             f"{name} {'may still have some' if answer else 'did not answer'}"
-            for name, answer in sorted((await others.ask(prefix, mounts)).items())
+            for name, answer in sorted(answers.items())
             if answer is not False
         ]
         if pending:
+            advice = f". {_RECONNECT}" if None in answers.values() else ""
             raise FollowUpFailed(
                 f"this cluster's leases under the prefix are revoked, but {', and '.join(pending)}: repeat the"
-                " request there"
+                f" request there{advice}"
             )
         return warnings
 
