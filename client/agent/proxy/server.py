@@ -263,8 +263,10 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(response.body)
             return
         try:
+            self.wfile.flush()  # a stream such as sys/monitor may be silent for long
             for piece in response.body:
                 self.wfile.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
+                self.wfile.flush()
             if chunked:
                 self.wfile.write(b"0\r\n\r\n")
         except Unreachable:

@@ -3,6 +3,7 @@
 import http.client
 import ipaddress
 import json
+import queue
 import socket
 import ssl
 import stat
@@ -263,12 +264,16 @@ class ProxyClient:
     def __init__(self, path: Path) -> None:
         self._path = str(path)
 
-    def __call__(
-        self, path: str = "/v1/secret/data/app", method: str = "GET", body: Any = None, **headers: str
-    ) -> tuple[int, Any, http.client.HTTPMessage]:
+    def connect(self) -> http.client.HTTPConnection:
         connection = http.client.HTTPConnection("localhost", timeout=30)
         connection.sock = socket.socket(socket.AF_UNIX)
         connection.sock.connect(self._path)
+        return connection
+
+    def __call__(
+        self, path: str = "/v1/secret/data/app", method: str = "GET", body: Any = None, **headers: str
+    ) -> tuple[int, Any, http.client.HTTPMessage]:
+        connection = self.connect()
         connection.request(method, path, body, {name.replace("_", "-"): value for name, value in headers.items()})
         response = connection.getresponse()
         found = response.read()
@@ -386,6 +391,22 @@ def test_large_responses_are_streamed(tmp_path: Path, node: Node) -> None:
     with proxy(tmp_path, node.address) as ask:
         status, found, _ = ask("/v1/sys/storage/raft/snapshot")
     assert (status, len(found)) == (200, 14_000_000)
+
+
+def test_stream_delivers_its_headers_and_each_line_before_it_continues(tmp_path: Path, node: Node) -> None:
+    lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+    node.responses = [ProxyResponse(200, (("Content-Type", "text/plain"),), iter(lines.get, b""))]
+    with proxy(tmp_path, node.address) as ask, closing(ask.connect()) as connection:
+        try:
+            connection.sock.settimeout(30)
+            connection.request("GET", "/v1/sys/monitor")
+            response = connection.getresponse()
+            for line in (b"one\n", b"two\n"):
+                lines.put(line)
+                assert response.readline() == line
+        finally:
+            lines.put(b"")
+        assert response.read() == b""
 
 
 def test_failover_preserves_write_request_id(tmp_path: Path, node: Node, authority: Authority) -> None:
