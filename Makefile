@@ -122,7 +122,7 @@ coverage: dev ## measure the branch coverage of CI's tests, in nodes and workers
 	$(BIN)/coverage combine -q && $(BIN)/coverage report $(if $(ONLY),--include='$(ONLY)') && exit $$status
 
 fuzz: dev ## fuzz every parser and encoder for crashes and cost per byte, and HTTP against h11 and h2 (CASES=20000, SEED=1)
-	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED)
+	@$(PYTEST) tests/fuzz --fuzz-cases $(CASES) --fuzz-seed $(SEED) --timeout $$((600 + $(CASES) / 5))
 
 $(VENV)/h2spec/h2spec:
 	@command -v go > /dev/null || { echo "building h2spec needs Go"; exit 1; }
