@@ -176,7 +176,7 @@ class Model(Gate):
     def seen(self, who: Token, space: Space) -> dict[str, set[str]]:
         """The mounts in which a rule may match something."""
         ids = [entity.id for entity in space.entities]
-        below = ["", *(one + two for one in ("x", "y", "login", *ids) for two in ("", "/x", "/y"))]
+        below = ["", *(one + two for one in ("x", "y", "login", *ids) for two in ("", "/", "/x", "/y"))]
         rules = self.rules(who)
         patterns = {rule["path"] for rule in rules} - {rule["path"] for rule in rules if "deny" in rule["capabilities"]}
         found = {

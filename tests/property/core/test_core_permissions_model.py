@@ -411,3 +411,17 @@ def test_authorization_matches_reference_model() -> None:
                 report_multiple_bugs=False,
             ),
         )
+
+
+def test_rule_on_a_folder_makes_its_mount_visible(monkeypatch: pytest.MonkeyPatch) -> None:
+    for reporter in ("note", "event"):  # they work only within Hypothesis
+        monkeypatch.setitem(globals(), reporter, print)
+    with capture_logs():
+        state = Permissions()
+        try:
+            state.begin()
+            state.write_policy(0, "", "p0", [{"path": "kv/x/", "capabilities": ["list"]}])
+            assert state.model.seen(state.token(3), state.model.spaces[""])["secret"] == {"kv/"}
+            state.look(3, OWN, "sys/internal/ui/mounts")
+        finally:
+            state.teardown()
