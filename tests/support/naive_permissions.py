@@ -115,6 +115,7 @@ class Path:
     otherwise: the error for unsupported operations.
     caseless: whether the lowercase path must be allowed too.
     imports: the operation that only a snapshot import may use.
+    canonical: the other path of Vault whose update has the same effect.
     """
 
     operations: Mapping[str, Callable[[], Any]]
@@ -125,6 +126,7 @@ class Path:
     otherwise: type[HoldfastError] = Unimplemented
     caseless: bool = False
     imports: str = ""
+    canonical: str = ""
 
 
 class Gate:
@@ -185,6 +187,8 @@ class Gate:
             self.check_allowed(who, space, operation, path, data, sudo=found.sudo)
         if found.caseless:
             self.check_allowed(who, space, operation, path.lower(), data, sudo=found.sudo)
+        if found.canonical:
+            self.check_canonical(who, space, path, "update", found.canonical, data, only_exceptions=True)
         return found.operations["update" if operation == "create" else operation]()
 
     def locate(self, header: str, path: str) -> tuple[Space, str, bool]:
@@ -230,6 +234,35 @@ class Gate:
         """Deny a request that the policies do not allow."""
         if not self.allows(*request, sudo=sudo):
             raise PermissionDenied("no rule allows it")
+
+    def check_canonical(
+        self,
+        who: Token,
+        space: Space,
+        path: str,
+        operation: str,
+        canonical: str,
+        data: dict[str, Any],
+        *,
+        only_exceptions: bool = False,
+    ) -> None:
+        """Deny an allowed update of `path` if a rule restricts the same effect at its canonical path.
+
+        operation, data: the request as the canonical path would receive it.
+        only_exceptions: ignore that rule unless the granting rule matches both paths.
+        """
+        if "root" in who.policies:
+            return
+        prefix, rules = space.path.removeprefix(who.space.path), self.rules(who)
+        patterns = [rule["path"] for rule in rules]
+        granting = naive_policy.deciding_pattern(patterns, prefix + path, "update")
+        restricting = naive_policy.deciding_pattern(patterns, prefix + canonical, operation)
+        if restricting is None or naive_policy.matches(restricting, prefix + path):
+            return
+        is_exception = naive_policy.matches(granting, prefix + canonical)
+        capabilities = {one for rule in rules if rule["path"] == restricting for one in rule["capabilities"]}
+        if is_exception or (not only_exceptions and capabilities & {"deny", operation}):
+            self.check_allowed(who, space, operation, canonical, data)
 
 
 def _refusal(found: Path | None, operation: str, data: dict[str, Any]) -> HoldfastError | None:

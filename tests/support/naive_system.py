@@ -52,7 +52,7 @@ class Model(Gate):
                 operations = {"read": read, "update": enable, "delete": lambda: disable() and None}
                 return Path(operations, at in space.mounts, kind == "auth", ("type", "options"))
             case ["sys", "remount"]:
-                return Path({"update": partial(self.move, space, data)}, sudo=True, takes=("from", "to"))
+                return Path({"update": partial(self.move, who, space, data)}, sudo=True, takes=("from", "to"))
             case ["sys", "policies", "acl"]:
                 names_of = lambda: {*space.policies, "default", "root"}  # noqa: E731
                 return Path({"read": names_of, "list": names_of})
@@ -110,7 +110,7 @@ class Model(Gate):
             raise InvalidArgument("no such engine")
         space.mounts[at] = Mount(data["type"])
 
-    def move(self, space: Space, data: dict[str, Any]) -> dict[str, Any]:
+    def move(self, who: Token, space: Space, data: dict[str, Any]) -> dict[str, Any]:
         """Everything moves with the mount, and nothing is left at its old path."""
         old, new = f"{data['from']}/", f"{data['to']}/"
         self.check_no_space(space, new)
@@ -118,6 +118,9 @@ class Model(Gate):
             raise NotFound("nothing there")
         if old.startswith("auth/") != new.startswith("auth/"):
             raise InvalidArgument("an auth method stays one")
+        folder = "sys/" if old.startswith("auth/") else "sys/mounts/"
+        self.check_canonical(who, space, "sys/remount", "delete", folder + data["from"], {})
+        self.check_canonical(who, space, "sys/remount", "update", folder + data["to"], {"type": space.mounts[old].type})
         mount = space.mounts.pop(old)
         try:
             self.check_free(space, new)
@@ -237,7 +240,9 @@ class Model(Gate):
         match name:
             case "create" | "create-orphan":
                 make = partial(self.make_token, who, space, name, data)
-                return Path({"update": make}, sudo=name == "create-orphan", takes=TOKEN_MEMBERS)
+                if name == "create":
+                    return Path({"update": make}, takes=TOKEN_MEMBERS)
+                return Path({"update": make}, sudo=True, takes=TOKEN_MEMBERS, canonical="auth/token/create")
             case "lookup-self":
                 return Path({"read": partial(self.look_up, who)})
             case "renew-self":
@@ -248,7 +253,8 @@ class Model(Gate):
                 member = "accessor" if name == "revoke-accessor" else "token"
                 found = next((one for one in self.tokens if vars(one).get(member, one.text) == data.get(member)), None)
                 revoke = partial(self.revoke, space, found, orphaning=name == "revoke-orphan")
-                return Path({"update": revoke}, sudo=name == "revoke-orphan", takes=(member,))
+                canonical = "" if name == "revoke" else "auth/token/revoke"
+                return Path({"update": revoke}, sudo=name == "revoke-orphan", takes=(member,), canonical=canonical)
         return None
 
     def make_token(self, who: Token, space: Space, path: str, data: dict[str, Any], role_name: str = "") -> Token:

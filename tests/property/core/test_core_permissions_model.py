@@ -9,8 +9,10 @@ HOLDFAST_FIRST_FAILURE=1 stops at the first failure and skips shrinking, which t
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import os
+from collections.abc import Iterator
 from typing import Any
 
 import hypothesis.strategies as st
@@ -413,15 +415,55 @@ def test_authorization_matches_reference_model() -> None:
         )
 
 
-def test_rule_on_a_folder_makes_its_mount_visible(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def state(monkeypatch: pytest.MonkeyPatch) -> Iterator[Permissions]:
+    """The state machine outside Hypothesis. Token 3 has only the policies p0 and default."""
     for reporter in ("note", "event"):  # they work only within Hypothesis
         monkeypatch.setitem(globals(), reporter, print)
     with capture_logs():
-        state = Permissions()
+        machine = Permissions()
         try:
-            state.begin()
-            state.write_policy(0, "", "p0", [{"path": "kv/x/", "capabilities": ["list"]}])
-            assert state.model.seen(state.token(3), state.model.spaces[""])["secret"] == {"kv/"}
-            state.look(3, OWN, "sys/internal/ui/mounts")
+            machine.begin()
+            yield machine
         finally:
-            state.teardown()
+            machine.teardown()
+
+
+def test_rule_on_a_folder_makes_its_mount_visible(state: Permissions) -> None:
+    state.write_policy(0, "", "p0", [{"path": "kv/x/", "capabilities": ["list"]}])
+    assert state.model.seen(state.token(3), state.model.spaces[""])["secret"] == {"kv/"}
+    state.look(3, OWN, "sys/internal/ui/mounts")
+
+
+RESTRICTIONS: list[dict[str, Any]] = [
+    *({"capabilities": names} for names in (EVERYTHING, ["deny"], ["read"], ["update"], ["delete"])),
+    {"capabilities": EVERYTHING, "denied": {"*": []}},
+    {"capabilities": EVERYTHING, "allowed": {"text": []}},
+    {"capabilities": EVERYTHING, "required": ["text"]},
+    {"capabilities": ["read"], "required": ["text"]},
+]
+
+
+@pytest.mark.parametrize("prefix", ["", "a/"])
+@pytest.mark.parametrize(
+    ("path", "data", "canonical"),
+    [
+        ("sys/remount", {"from": "kv", "to": "kv"}, "sys/mounts/kv"),
+        ("sys/remount", {"from": "auth/door", "to": "auth/door"}, "sys/auth/door"),
+        ("auth/token/create-orphan", {"ttl": 10}, "auth/token/create"),
+        ("auth/token/revoke-accessor", {"accessor": "unknown"}, "auth/token/revoke"),
+    ],
+)
+def test_rules_on_a_canonical_path_match_the_model(
+    state: Permissions, prefix: str, path: str, data: dict[str, Any], canonical: str
+) -> None:
+    """Try every combination, because random sequences rarely have both rules and the request."""
+    granting = [path, f"{path.split('/')[0]}/*", "*"]
+    restricting = [canonical, f"{canonical.rpartition('/')[0]}/*", "*"]
+    for grant, pattern, restriction in itertools.product(granting, restricting, RESTRICTIONS):
+        rules = [
+            {"path": prefix + grant, "capabilities": [*EVERYTHING, "sudo"]},
+            {"path": prefix + pattern, **restriction},
+        ]
+        state.write_policy(0, "", "p0", rules)
+        state.ask(3, prefix, "update", path, data)
