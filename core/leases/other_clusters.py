@@ -27,7 +27,7 @@ _EXAMINED_MAX = 100
 _BARRIER_TIMEOUT_S = 2.0
 _RECONNECT = (
     "A cluster answers only while replication is connected: see `holdfast operator replication status`, then use"
-    " update-primary on a detached secondary, or revoke-secondary for a lost one"
+    " `update-primary -performance` on a detached secondary, or `revoke-secondary` for a lost one"
 )
 
 

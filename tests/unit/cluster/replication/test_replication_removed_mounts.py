@@ -269,7 +269,7 @@ async def test_revocation_by_prefix_fails_at_a_secondary_between_two_primaries(i
         successor = Superseded(site=state.primary, secondary_id=state.secondary_id, epochs=state.epochs, after=0)
         between = replace(state, primary=None, superseded=successor if is_superseded else None)
         await secondary.replication.transitions._store(between)
-        with pytest.raises(FailedPrecondition, match=r"the primary did not answer.* use update-primary"):
+        with pytest.raises(FailedPrecondition, match=r"the primary did not answer.* use `update-primary -performance`"):
             await revoke_prefix(secondary, "db")
 
 
