@@ -178,19 +178,13 @@ class Model(Gate):
 
     def seen(self, who: Token, space: Space) -> dict[str, set[str]]:
         """The mounts in which a rule may match something."""
-        ids = [entity.id for entity in space.entities]
-        below = ["", *(one + two for one in ("x", "y", "login", *ids) for two in ("", "/", "/x", "/y"))]
         rules = self.rules(who)
         patterns = {rule["path"] for rule in rules} - {rule["path"] for rule in rules if "deny" in rule["capabilities"]}
         found = {
             at
             for at in space.mounts
             if "root" in who.policies
-            or any(
-                naive_policy.matches(pattern, space.path.removeprefix(who.space.path) + at + name)
-                for pattern in patterns
-                for name in below
-            )
+            or any(_reaches(pattern, space.path.removeprefix(who.space.path) + at) for pattern in patterns)
         }
         methods = {at for at in found if at.startswith("auth/")}
         return {"secret": found - methods, "auth": {at.removeprefix("auth/") for at in methods}}
@@ -322,6 +316,13 @@ class Model(Gate):
         for child in self.tokens:
             if orphaning and child.parent is token and not child.batch:
                 child.parent = None
+
+
+def _reaches(pattern: str, mount: str) -> bool:
+    """Return whether a pattern matches a mount's own path, or that path followed by any tail of the pattern."""
+    segments = pattern.split("/")
+    below = [mount + "/".join(segments[start:]) for start in range(len(segments))]
+    return any(naive_policy.matches(pattern, path) for path in (mount.removesuffix("/"), *below))
 
 
 def _read(there: bool) -> Any:

@@ -38,7 +38,8 @@ OWN = "own"
 
 SPACES = st.sampled_from([OWN, OWN, OWN, OWN, "", "a/", "a/b/", "c/"])
 WITHIN = st.sampled_from(["", "", "", "a/", "b/"])
-MOUNTS = st.sampled_from(["kv", "kv", "n", "m", "m/x", "a"])
+MOUNT_PATHS = ["kv", "kv", "n", "m", "m/x", "a"]
+MOUNTS = st.sampled_from(MOUNT_PATHS)
 METHODS = st.sampled_from(["door", "gate"])
 KEYS = st.sampled_from(["x", "x", "y", "x/y", "x/x", "{entity}/x", "", "x//y", ".."])
 POLICIES = st.sampled_from(["p0", "p1", "p2"])
@@ -54,13 +55,13 @@ ONE = st.integers(0, ALL + 5)
 WHO = st.lists(ONE, min_size=1, max_size=4)
 """Tokens that send the same request in turn."""
 
-PATTERNS = st.sampled_from([
+PATTERNS = [
     "*", "kv/*", "kv/*", "kv/x", "kv/x*", "kv/+/y", "kv/+/*", "kv/", "kv/x/", "+/x", "+/+", "n/+", "m/*", "m/x/*",
     "kv/{{identity.entity.id}}/*", "a/*", "a/kv/*", "a/b/kv/x", "+/kv/x", "a/+/x", "a/sys/*", "a/auth/token/create",
     "sys/*", "sys/mounts", "sys/mounts/*", "sys/mounts/+", "sys/auth/*", "sys/remount", "sys/policies/acl/*",
     "sys/policies/acl/p1", "sys/namespaces/*", "sys/namespaces/+", "sys/internal/ui/mounts", "identity/entity/id/+",
     "auth/token/*", "auth/token/create", "auth/token/create-orphan", "auth/token/+", "cubbyhole/*", "cubbyhole/x",
-])  # fmt: skip
+]  # fmt: skip
 NEEDED: dict[str, dict[str, Any]] = {
     "sys/mounts/": {"type": "notes"},
     "sys/auth/": {"type": "door"},
@@ -107,7 +108,7 @@ _MEMBERS = {"allowed": "allowed_parameters", "denied": "denied_parameters", "req
 @st.composite
 def policies(draw: st.DrawFn) -> Rules:
     rules: Rules = []
-    for pattern in draw(st.lists(PATTERNS, min_size=2, max_size=8)):
+    for pattern in draw(st.lists(st.sampled_from(PATTERNS), min_size=2, max_size=8)):
         one = {"path": pattern, "capabilities": draw(CAPABILITIES)}
         bounded = draw(st.sampled_from(["", "", "", "", *_MEMBERS]))
         if bounded:
@@ -417,7 +418,7 @@ def test_authorization_matches_reference_model() -> None:
 
 @pytest.fixture
 def state(monkeypatch: pytest.MonkeyPatch) -> Iterator[Permissions]:
-    """The state machine outside Hypothesis. Token 3 has only the policies p0 and default."""
+    """The state machine outside Hypothesis. Tokens 3 and 5 have only the policies p0 and default; 5 has an entity."""
     for reporter in ("note", "event"):  # they work only within Hypothesis
         monkeypatch.setitem(globals(), reporter, print)
     with capture_logs():
@@ -429,10 +430,15 @@ def state(monkeypatch: pytest.MonkeyPatch) -> Iterator[Permissions]:
             machine.teardown()
 
 
-def test_rule_on_a_folder_makes_its_mount_visible(state: Permissions) -> None:
-    state.write_policy(0, "", "p0", [{"path": "kv/x/", "capabilities": ["list"]}])
-    assert state.model.seen(state.token(3), state.model.spaces[""])["secret"] == {"kv/"}
-    state.look(3, OWN, "sys/internal/ui/mounts")
+@pytest.mark.parametrize("at", sorted(set(MOUNT_PATHS)))
+def test_each_pattern_shows_the_same_mounts_as_in_the_model(state: Permissions, at: str) -> None:
+    state.make_space(0, "a/", "b")
+    for header in ("", "a/", "a/b/"):
+        state.enable(0, header, at, "notes")
+    for pattern in PATTERNS:
+        state.write_policy(0, "", "p0", [{"path": pattern, "capabilities": ["list"]}])
+        for header in ("", "a/", "a/b/"):
+            state.look([3, 5], header, "sys/internal/ui/mounts")
 
 
 RESTRICTIONS: list[dict[str, Any]] = [
