@@ -6,6 +6,7 @@ Writes are idempotent, as in the client: all attempts carry the same request ID.
 
 from __future__ import annotations
 
+import contextlib
 import http.client
 import os
 import secrets
@@ -72,6 +73,37 @@ class _Attempts:
             if self._since_s is not None:
                 yield _REQUEST_AGE, str(int((now_s - self._since_s) * 1000))
         self._since_s = now_s if self._since_s is None else self._since_s
+
+
+@dataclass(repr=False)
+class _Stream:
+    """A response body that is still arriving. Iteration raises Unreachable unless all of it arrives."""
+
+    target: str
+    connection: http.client.HTTPSConnection
+    sock: socket.socket
+    response: http.client.HTTPResponse
+    is_interrupted: bool = False
+
+    def __iter__(self) -> Iterator[bytes]:
+        try:
+            while piece := self.response.read1(_PIECE_BYTES):
+                yield piece
+        except (OSError, http.client.HTTPException) as problem:
+            raise Unreachable(f"{self.target} {_reason(problem)}") from None
+        if self.response.length or self.is_interrupted:  # `read1` does not report an early end
+            raise Unreachable(f"the response of {self.target} is incomplete")
+
+    def interrupt(self) -> None:
+        """End a read that waits in another thread."""
+        self.is_interrupted = True
+        with contextlib.suppress(OSError):
+            socket.socket.shutdown(self.sock, socket.SHUT_RDWR)  # the TLS socket's own method is not thread-safe
+
+    def close(self) -> None:
+        """Close the connection to the node."""
+        self.response.close()
+        self.connection.close()
 
 
 class _Failed(Exception):
@@ -165,7 +197,8 @@ class Nodes:
             found = tuple((name, value) for name, value in response.getheaders() if name.lower() not in _HOP_BY_HOP)
             if _is_streamed(response):
                 sock.settimeout(None)
-                return ProxyResponse(response.status, found, _pieces(target, connection, response))
+                stream = _Stream(target, connection, sock, response)
+                return ProxyResponse(response.status, found, stream, stream.close, stream.interrupt)
             body = response.read()
         except (OSError, http.client.HTTPException, ValueError) as problem:
             if connection is not None:
@@ -223,19 +256,6 @@ def _is_streamed(response: http.client.HTTPResponse) -> bool:
     if response.headers.get_content_type() == "application/json":
         return False
     return response.length is None or response.length > WHOLE_BYTES_MAX
-
-
-def _pieces(
-    target: str, connection: http.client.HTTPSConnection, response: http.client.HTTPResponse
-) -> Iterator[bytes]:
-    """Stream a response body. Raises Unreachable if the connection breaks."""
-    try:
-        while piece := response.read1(_PIECE_BYTES):
-            yield piece
-    except (OSError, http.client.HTTPException) as problem:
-        raise Unreachable(f"{target} {_reason(problem)}") from None
-    finally:
-        connection.close()
 
 
 def _is_sealed(response: ProxyResponse) -> bool:

@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any, Protocol
 from urllib.parse import quote
 
+from holdfast.client.agent.proxy.disconnects import DisconnectWatch
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable
 from holdfast.client.agent.proxy.settings import ListenerSettings, ServerTls
 from holdfast.client.local_errors import LocalError
@@ -264,9 +265,11 @@ class _Handler(BaseHTTPRequestHandler):
             return
         try:
             self.wfile.flush()  # a stream such as sys/monitor may be silent for long
-            for piece in response.body:
-                self.wfile.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
-                self.wfile.flush()
+            with DisconnectWatch(self.connection, response.interrupt) as watch:
+                for piece in response.body:
+                    self.wfile.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
+                    self.wfile.flush()
+                    watch.note_progress()
             if chunked:
                 self.wfile.write(b"0\r\n\r\n")
         except Unreachable:

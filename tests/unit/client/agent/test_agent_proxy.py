@@ -20,7 +20,7 @@ from support.client_certificates import Authority
 from support.peers import closed_port
 from support.running import eventually
 
-from holdfast.client.agent.proxy import lease_cache, server
+from holdfast.client.agent.proxy import disconnects, lease_cache, server
 from holdfast.client.agent.proxy import proxy as proxying
 from holdfast.client.agent.proxy.lease_cache import LeaseCache
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
@@ -225,6 +225,7 @@ def test_cache_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def _closed_quickly(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(server, "POLL_S", 0.01)
+    monkeypatch.setattr(disconnects, "SILENCE_S", 0.01)
 
 
 class Node:
@@ -407,6 +408,36 @@ def test_stream_delivers_its_headers_and_each_line_before_it_continues(tmp_path:
         finally:
             lines.put(b"")
         assert response.read() == b""
+
+
+def test_silent_stream_ends_at_the_node_when_its_client_disconnects(tmp_path: Path, node: Node) -> None:
+    lines: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+    ended = threading.Event()
+    node.responses = [ProxyResponse(200, (), iter(lines.get, b""), ended.set, lambda: lines.put(b""))]
+    with proxy(tmp_path, node.address) as ask:
+        with closing(ask.connect()) as connection:
+            connection.request("GET", "/v1/sys/monitor")
+            response = connection.getresponse()
+            assert not ended.wait(10 * disconnects.SILENCE_S)
+            lines.put(b"one\n")
+            assert response.readline() == b"one\n"
+        assert ended.wait(30)
+
+
+def test_stream_that_ends_before_its_length_is_incomplete_for_the_client(
+    tmp_path: Path, node: Node, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def truncated(handler: Any, _response: ProxyResponse) -> None:
+        handler.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\nstart" % (WHOLE_BYTES_MAX + 1))
+        handler.close_connection = True
+
+    monkeypatch.setattr(
+        node.listener._server, "RequestHandlerClass", type("", (server._Handler,), {"_send": truncated})
+    )
+    with proxy(tmp_path, node.address) as ask, closing(ask.connect()) as connection:
+        connection.request("GET", "/v1/sys/storage/raft/snapshot")
+        with pytest.raises(http.client.IncompleteRead):
+            connection.getresponse().read()
 
 
 def test_failover_preserves_write_request_id(tmp_path: Path, node: Node, authority: Authority) -> None:
