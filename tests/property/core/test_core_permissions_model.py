@@ -454,16 +454,19 @@ RESTRICTIONS: list[dict[str, Any]] = [
 @pytest.mark.parametrize(
     ("path", "data", "canonical"),
     [
-        ("sys/remount", {"from": "kv", "to": "kv"}, "sys/mounts/kv"),
+        ("sys/remount", {"from": "kv", "to": "taken"}, "sys/mounts/kv"),
+        ("sys/remount", {"from": "kv", "to": "taken"}, "sys/mounts/taken"),
         ("sys/remount", {"from": "auth/door", "to": "auth/door"}, "sys/auth/door"),
         ("auth/token/create-orphan", {"ttl": 10}, "auth/token/create"),
         ("auth/token/revoke-accessor", {"accessor": "unknown"}, "auth/token/revoke"),
+        ("auth/token/revoke-orphan", {"token": "unknown"}, "auth/token/revoke"),
     ],
 )
 def test_rules_on_a_canonical_path_match_the_model(
     state: Permissions, prefix: str, path: str, data: dict[str, Any], canonical: str
 ) -> None:
     """Try every combination, because random sequences rarely have both rules and the request."""
+    state.enable(0, prefix, "taken", "notes")  # so that an authorized move changes nothing
     granting = [path, f"{path.split('/')[0]}/*", "*"]
     restricting = [canonical, f"{canonical.rpartition('/')[0]}/*", "*"]
     for grant, pattern, restriction in itertools.product(granting, restricting, RESTRICTIONS):
