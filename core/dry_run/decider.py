@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.core.dry_run.admission import CallsExternal, DryRunAdmission, DryRunPolicy, Trial
 from holdfast.core.dry_run.callers import find_callers, with_alias_metadata
+from holdfast.core.dry_run.handler_effects import find_restriction, handler_effects
 from holdfast.core.dry_run.messages import HEAD_OPERATION, Outcome, Result, has_unknown
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import MatchedPath
@@ -22,6 +23,7 @@ from holdfast.core.plugin import Operation
 from holdfast.core.plugin.contract import Guard
 from holdfast.core.plugin.hooks import NO_HOOKS
 from holdfast.core.policy.acl import AccessRequest, Decision, Source
+from holdfast.core.policy.effects import describe_denial
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Request
@@ -102,6 +104,8 @@ class Decider:
             admitted = await self._admit(call, txn, trial)
             if admitted is not None and (renewed := await _renewed_token(txn, admitted, is_stored=is_stored)):
                 await self._renew(txn, admitted, renewed, result)
+            elif admitted is not None and trial.decisions and handler_effects(admitted.route):
+                await self._check_handler_effects(txn, admitted, trial, result)
         except (Fatal, Unavailable):
             raise
         except CallsExternal:
@@ -116,7 +120,7 @@ class Decider:
         if trial.assumed and result.outcome is Outcome.ALLOWED:
             result.outcome, result.cause = Outcome.UNKNOWN, "hashed_value"
             result.detail = f"a rule restricts a value that is not known: {', '.join(sorted(set(trial.assumed)))}"
-        if result.outcome is not Outcome.DENIED and trial.decisions:
+        if result.outcome is not Outcome.DENIED and trial.decisions and not result.rule:
             _name_rule(trial.decisions[0][1], result)
         if trial.token and trial.token.identity and trial.decisions:
             acl = await self._policies.acl(txn, trial.token.scope, trial.token.policies)
@@ -158,6 +162,19 @@ class Decider:
             result.ttl_s = response.auth_entry.ttl_s
         finally:
             txn.roll_back(savepoint)
+
+    async def _check_handler_effects(self, txn: Transaction, admitted: Admitted, trial: Trial, result: Result) -> None:
+        """Make the result unknown if a rule on another route may deny the request in its handler."""
+        token, (access, own) = admitted.token, trial.decisions[0]
+        subject = None if token.identity is None else token.identity.subject
+        acl = await self._policies.acl(txn, token.scope, token.policies, subject)
+        prefix = admitted.target.namespace_path.scope.path.removeprefix(token.scope.path)
+        decide = partial(self._policies.decide, txn, token)
+        if found := await find_restriction(decide, acl.merged_rules(), admitted.route, access, own, prefix):
+            effect, decision = found
+            result.outcome, result.cause = Outcome.UNKNOWN, "effect"
+            result.detail = describe_denial(effect, "a rule may deny it, although Vault ignores that rule here")
+            _name_rule(decision, result)
 
     async def _explain_denial(self, txn: Transaction, trial: Trial, error: HoldfastError, result: Result) -> None:
         """Replace the general message of a policy denial with the rule's reason."""

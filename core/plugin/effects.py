@@ -56,6 +56,7 @@ class Via:
     prefixes: the route has the effect only if these captures have these prefixes, which the canonical path omits.
     fixed: captures of the canonical path that have a constant value on this route.
     resets: the canonical route's parameter that this route resets. It is checked as if it were sent as null.
+    any_name: the handler checks the canonical route under each name of the object, not only the one in the path.
     """
 
     route: str
@@ -67,6 +68,7 @@ class Via:
     prefixes: Mapping[str, str] = field(default_factory=dict)
     fixed: Mapping[str, str] = field(default_factory=dict)
     resets: str = ""
+    any_name: bool = False
 
 
 def vault_routes(*routes: str) -> tuple[Via, ...]:

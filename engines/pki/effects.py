@@ -33,7 +33,8 @@ PURGE = Effect("certificate.purge", "delete managed/deleted/{name}")
 
 def _by_reference(name: str, route: str, *others: str) -> Effect:
     """Declare an operation on an issuer or key for policy checks under each of its paths: ID, name and "default"."""
-    return Effect(name, route, [Via(one, Check.NOT_EXCLUDED, in_handler=True) for one in (route, *others)])
+    routes = [Via(one, Check.NOT_EXCLUDED, in_handler=True, any_name=True) for one in (route, *others)]
+    return Effect(name, route, routes)
 
 
 UPDATE_ISSUER = _by_reference("issuer.update", "update issuer/{issuer}")

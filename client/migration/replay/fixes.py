@@ -11,7 +11,8 @@ _SEE_IMPORT = "If the import's report names it, correct it in Vault and import a
 _FIXES = {
     (DENIED, "no_rule"): f'Grant "{{operation}}" on the path in one of the policies {{policies}}, or restore a policy'
     f" that is missing. {_SEE_IMPORT}",
-    (DENIED, "deny"): f"Rewrite {{rule}}. The import denies a path whose rule it cannot enforce. {_SEE_IMPORT}",
+    (DENIED, "deny"): "Rewrite {rule}. It restricts another route to the same object, or the import put it in place of"
+    f" a rule that Holdfast cannot enforce. {_SEE_IMPORT}",
     (DENIED, "missing_capability"): 'Add the capability "{operation}" to {rule}.',
     (DENIED, "missing_sudo"): 'Add the capability "sudo" to {rule}.',
     (DENIED, "parameter"): "Change the parameter constraints of {rule}, or the parameters that the application sends.",
@@ -35,6 +36,8 @@ _FIXES = {
     (ALLOWED, "no_policy"): "No policy applies to this path. Block it at the load balancer if it must stay closed.",
     (ALLOWED, "renewal"): "Revoke the token if it must not be renewed.",
     (UNKNOWN, "changed"): "Replay a log that begins after the change, against a snapshot from the end of that log.",
+    (UNKNOWN, "effect"): "Check whether {rule} matches the object of these requests: see 'Other routes to the same"
+    " object'. If so, grant the effect there.",
     (UNKNOWN, "identity"): "Run `holdfast migrate verify`, which compares entities and groups.",
     (UNKNOWN, "hashed_value"): "Add the parameter to the mount's audit_non_hmac_request_keys in Vault, and replay a"
     " newer log.",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import itertools
 import random
 import re
 from collections import Counter
@@ -16,6 +17,7 @@ from support.core_node import CoreNode, RecordingAuditDevice
 from holdfast.core.audit import AuditBroker
 from holdfast.core.dry_run.messages import UNKNOWN
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
 from holdfast.server.plugins import load
 
@@ -68,6 +70,60 @@ async def verdict(node: CoreNode, operation: str, path: str, **fields: Any) -> t
 
 async def put_policy(node: CoreNode, text: str, **options: Any) -> None:
     await node.ask("update", "sys/policies/acl/app", {"policy": text}, **options)
+
+
+RESTRICTIONS = [
+    'capabilities = ["deny"]',
+    'capabilities = ["list"]',
+    'capabilities = ["read", "update", "delete"]',
+    'capabilities = ["read", "update", "delete"]\ndenied_parameters = {"*" = []}',
+    'capabilities = ["read", "update", "delete"]\nrequired_parameters = ["other"]',
+]
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+@pytest.mark.parametrize(
+    ("operation", "path", "data", "canonical"),
+    [
+        ("update", "sys/remount", {"from": "cubby", "to": "cubby"}, "sys/mounts/cubby"),
+        ("update", "sys/remount", {"from": "auth/users", "to": "auth/users"}, "sys/auth/users"),
+        ("read", "identity/entity/name/ann", {}, "identity/entity/id/{id}"),
+        ("update", "identity/entity/id/{id}", {"disabled": False}, "identity/entity/name/ann"),
+        ("update", "identity/lookup/entity", {"name": "ann"}, "identity/entity/name/ann"),
+        ("update", "pki/key/default", {"key_name": "main"}, "pki/key/main"),
+        ("delete", "cubby/metadata/a", {}, "cubby/purge/a"),
+    ],
+)
+async def test_request_that_its_handler_denies_is_never_predicted_as_allowed(
+    namespace: str, operation: str, path: str, data: dict[str, Any], canonical: str
+) -> None:
+    node, outcomes = await imported(engines=[PkiEngine()]), Counter[tuple[str, str]]()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", f"{namespace}sys/mounts/cubby", {"type": "kv", "options": {"version": "2"}})
+    await node.ask("update", f"{namespace}sys/auth/users", {"type": "userpass"})
+    await node.ask("update", f"{namespace}sys/mounts/pki", {"type": "pki"})
+    await node.ask("update", f"{namespace}pki/keys/generate/internal", {"key_name": "main", "key_type": "ec"})
+    entity = await node.ask("update", f"{namespace}identity/entity", {"name": "ann"})
+    path, canonical = (namespace + one.format(id=entity["id"]) for one in (path, canonical))
+    folder, mount = canonical.rpartition("/")[0], namespace + path.removeprefix(namespace).partition("/")[0]
+    token = await node.token_by("auth/token/create", {"policies": ["app"]})
+    hashed = {name: UNKNOWN if isinstance(value, str) else value for name, value in data.items()}
+    patterns = [canonical, f"{canonical[:-1]}*", f"{folder}/*", f"{folder}/+", "unrelated/*"]
+    for grant, pattern, restriction in itertools.product([path, f"{mount}/*"], patterns, RESTRICTIONS):
+        rules = f'path "{grant}" {{ capabilities = ["read", "update", "delete", "sudo"] }}\n'
+        await put_policy(node, f'{rules}path "{pattern}" {{ {restriction} }}')
+        await node.ask("update", f"{namespace}cubby/data/a", {"data": {"key": "value"}})
+        predicted, _ = await verdict(node, operation, path, policies=["app"], token_namespace="", data=hashed)
+        try:
+            await node.ask(operation, path, data, token=token, lenient=True)
+            real = "allowed"
+        except PermissionDenied:
+            real = "denied"
+        assert predicted in (real, "unknown"), (grant, pattern, restriction)
+        assert predicted == "allowed" or pattern != "unrelated/*"
+        outcomes[predicted, real] += 1
+    assert outcomes["unknown", "denied"]
+    assert outcomes["unknown", "allowed"] < outcomes["allowed", "allowed"] / 2
 
 
 async def test_decisions_equal_those_of_real_requests() -> None:

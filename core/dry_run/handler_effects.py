@@ -1,0 +1,81 @@
+"""Finds a policy rule that may deny a request in its handler, which a dry run does not run.
+
+The object of such an effect comes from hashed parameters or from stored data. So each of the caller's rules supplies an
+object that it matches, and the effect is decided for that object.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Collection, Iterator
+
+import msgspec
+
+from holdfast.core.mounts.router import Route
+from holdfast.core.plugin import Operation
+from holdfast.core.plugin.effects import Check, EffectRequest, RouteEffect
+from holdfast.core.policy.acl import AccessRequest, Decision
+from holdfast.core.policy.effects import decide_effect
+from holdfast.core.policy.patterns import overlaps
+
+_CAPTURE = re.compile(r"\{(\w+)(\.\.\.)?\}")
+_ANY = "any"
+_WITH_PARAMETERS = (Operation.UPDATE, Operation.PATCH)
+
+
+def handler_effects(route: Route) -> list[RouteEffect]:
+    """Return the effects that a route's handler may check for a request that Vault accepts too.
+
+    The other checks exist only for Holdfast's own routes and parameters.
+    """
+    checks = (Check.UNRESTRICTED, Check.NOT_EXCLUDED)
+    return [declared for declared in route.spec.effects if declared.via.in_handler and declared.via.check in checks]
+
+
+async def find_restriction(
+    decide: Callable[[AccessRequest], Awaitable[Decision]],
+    patterns: Collection[str],
+    route: Route,
+    access: AccessRequest,
+    own: Decision,
+    prefix: str,
+) -> tuple[EffectRequest, Decision] | None:
+    """Return an effect of an admitted request that the policies restrict for some object, with their decision.
+
+    patterns: those of the caller's rules. access, own: the query and the decision for the request's own path.
+    prefix: the path from the policies' namespace to the request's.
+    """
+    for declared in handler_effects(route):
+        for effect in _examples(declared, route, patterns, prefix):
+            query = msgspec.structs.replace(
+                access, path=prefix + effect.full_path(route.mount_path), operation=effect.operation
+            )
+            if query.path == access.path:
+                continue
+            decision = await decide_effect(decide, query, effect, own, access.operation)
+            if decision is None or (rule := decision.deciding) is None:
+                continue
+            limits_parameters = effect.operation in _WITH_PARAMETERS and (rule.allowed or rule.denied)
+            if not decision.allowed or limits_parameters:
+                return effect, decision
+    return None
+
+
+def _examples(declared: RouteEffect, route: Route, patterns: Collection[str], prefix: str) -> Iterator[EffectRequest]:
+    """Yield an effect for the object that the request's path names, or else for one object of each pattern."""
+    effect, via = declared.effect, declared.via
+
+    def restate(captures: dict[str, str]) -> EffectRequest:
+        return EffectRequest(effect, effect.operation, via.check, {**route.fields, **captures})
+
+    unknown = [one for one in _CAPTURE.finditer(effect.route) if via.any_name or one[1] not in route.fields]
+    if not unknown:
+        yield restate({})
+        return
+    name, is_rest = unknown[0].groups()
+    defaults = {one[1]: _ANY for one in unknown}
+    folder = prefix + restate(defaults | {name: "\0"}).full_path(route.mount_path).partition("\0")[0]
+    for pattern in patterns:
+        if overlaps(pattern, folder):
+            below = [_ANY if one == "+" else one.replace("*", _ANY) for one in pattern.split("/")[folder.count("/") :]]
+            yield restate(defaults | {name: "/".join(below if is_rest else below[:1]) or _ANY})
