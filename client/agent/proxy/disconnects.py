@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Self
 
 SILENCE_S = 2.0
-"""How long a stream must be silent before the check. A client that has only stopped sending can finish a download."""
+"""How long a stream must be silent before the check, so that a half-closed client can finish a steady download."""
 
 
 class DisconnectWatch:

@@ -42,6 +42,7 @@ class ProxyResponse:
     body: an iterable of chunks if it is streamed, which JSON never is.
     after_send: called when the response has been sent, or the client has disconnected.
     interrupt: makes the iteration of a streamed body end. Any thread may call it before `after_send`.
+    length: the size of a streamed body, if it is known.
     """
 
     status: int
@@ -49,6 +50,7 @@ class ProxyResponse:
     body: bytes | Iterable[bytes] = field(default=b"", repr=False)
     after_send: Callable[[], None] | None = field(default=None, repr=False)
     interrupt: Callable[[], None] | None = field(default=None, repr=False)
+    length: int | None = None
 
     def with_headers(self, *more: tuple[str, str]) -> Self:
         """Return a copy with additional headers."""

@@ -198,7 +198,7 @@ class Nodes:
             if _is_streamed(response):
                 sock.settimeout(None)
                 stream = _Stream(target, connection, sock, response)
-                return ProxyResponse(response.status, found, stream, stream.close, stream.interrupt)
+                return ProxyResponse(response.status, found, stream, stream.close, stream.interrupt, response.length)
             body = response.read()
         except (OSError, http.client.HTTPException, ValueError) as problem:
             if connection is not None:

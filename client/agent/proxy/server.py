@@ -248,11 +248,12 @@ class _Handler(BaseHTTPRequestHandler):
         for name, value in response.headers:
             self.send_header(name, value)
         silent = self.command == "HEAD" or response.status in (204, 304)
-        chunked = not isinstance(response.body, bytes) and self.request_version != "HTTP/1.0"
+        length = len(response.body) if isinstance(response.body, bytes) else response.length
+        chunked = length is None and self.request_version != "HTTP/1.0"
         if chunked:
             self.send_header("Transfer-Encoding", "chunked")
-        elif isinstance(response.body, bytes) and not silent:
-            self.send_header("Content-Length", str(len(response.body)))
+        elif length is not None and not silent:
+            self.send_header("Content-Length", str(length))
         else:
             self.close_connection = self.close_connection or not silent
         if self.close_connection:
@@ -273,7 +274,7 @@ class _Handler(BaseHTTPRequestHandler):
             if chunked:
                 self.wfile.write(b"0\r\n\r\n")
         except Unreachable:
-            self.close_connection = True  # the missing final chunk signals the failure
+            self.close_connection = True  # the missing bytes or final chunk signal the failure
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:  # noqa: ARG002
         """Send the base class's errors as JSON."""

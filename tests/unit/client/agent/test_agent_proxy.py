@@ -424,20 +424,21 @@ def test_silent_stream_ends_at_the_node_when_its_client_disconnects(tmp_path: Pa
         assert ended.wait(30)
 
 
+@pytest.mark.parametrize("version", ["1.0", "1.1"])
 def test_stream_that_ends_before_its_length_is_incomplete_for_the_client(
-    tmp_path: Path, node: Node, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, node: Node, version: str
 ) -> None:
-    def truncated(handler: Any, _response: ProxyResponse) -> None:
-        handler.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\nstart" % (WHOLE_BYTES_MAX + 1))
-        handler.close_connection = True
+    def truncated() -> Iterator[bytes]:
+        yield b"start"
+        raise Unreachable
 
-    monkeypatch.setattr(
-        node.listener._server, "RequestHandlerClass", type("", (server._Handler,), {"_send": truncated})
-    )
+    node.responses = [ProxyResponse(200, (), truncated(), length=WHOLE_BYTES_MAX + 1)]
     with proxy(tmp_path, node.address) as ask, closing(ask.connect()) as connection:
-        connection.request("GET", "/v1/sys/storage/raft/snapshot")
-        with pytest.raises(http.client.IncompleteRead):
-            connection.getresponse().read()
+        connection.sock.sendall(f"GET /v1/sys/storage/raft/snapshot HTTP/{version}\r\n\r\n".encode())
+        with http.client.HTTPResponse(connection.sock) as response:
+            response.begin()
+            with pytest.raises(http.client.IncompleteRead):
+                response.read()
 
 
 def test_failover_preserves_write_request_id(tmp_path: Path, node: Node, authority: Authority) -> None:
