@@ -173,7 +173,7 @@ class Decider:
         if found := await find_restriction(decide, acl.merged_rules(), admitted.route, access, own, prefix):
             effect, decision = found
             result.outcome, result.cause = Outcome.UNKNOWN, "effect"
-            result.detail = describe_denial(effect, "a rule may deny it, although Vault ignores that rule here")
+            result.detail = describe_denial(effect, "a rule may deny it")
             _name_rule(decision, result)
 
     async def _explain_denial(self, txn: Transaction, trial: Trial, error: HoldfastError, result: Result) -> None:

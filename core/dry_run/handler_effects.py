@@ -1,7 +1,7 @@
 """Finds a policy rule that may deny a request in its handler, which a dry run does not run.
 
-The object of such an effect comes from hashed parameters or from stored data. So each of the caller's rules supplies an
-object that it matches, and the effect is decided for that object.
+The object of such an effect comes from hashed parameters or from stored data. So each of the caller's rules supplies
+objects that it matches, and the effect is decided for those.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from holdfast.core.policy.effects import decide_effect
 from holdfast.core.policy.patterns import overlaps
 
 _CAPTURE = re.compile(r"\{(\w+)(\.\.\.)?\}")
-_ANY = "any"
+_ANY = "\uffff"
+"""Stands for a name that no rule spells out. It is not a valid character."""
+
 _WITH_PARAMETERS = (Operation.UPDATE, Operation.PATCH)
 
 
@@ -53,16 +55,23 @@ async def find_restriction(
             if query.path == access.path:
                 continue
             decision = await decide_effect(decide, query, effect, own, access.operation)
-            if decision is None or (rule := decision.deciding) is None:
-                continue
-            limits_parameters = effect.operation in _WITH_PARAMETERS and (rule.allowed or rule.denied)
-            if not decision.allowed or limits_parameters:
+            if decision is not None and (not decision.allowed or _limits_parameters(declared, decision, own)):
                 return effect, decision
     return None
 
 
+def _limits_parameters(declared: RouteEffect, decision: Decision, own: Decision) -> bool:
+    """Return whether the rule on the canonical route constrains parameters that admission has not checked."""
+    if (rule := decision.deciding) is None or declared.effect.operation not in _WITH_PARAMETERS:
+        return False
+    names = {*(rule.allowed or ()), *rule.denied}
+    if own.deciding is not None and rule.pattern == own.deciding.pattern:
+        return not names.isdisjoint(declared.via.adds)
+    return bool(names)
+
+
 def _examples(declared: RouteEffect, route: Route, patterns: Collection[str], prefix: str) -> Iterator[EffectRequest]:
-    """Yield an effect for the object that the request's path names, or else for one object of each pattern."""
+    """Yield an effect for the object that the request's path names, or else for objects of each pattern."""
     effect, via = declared.effect, declared.via
 
     def restate(captures: dict[str, str]) -> EffectRequest:
@@ -75,7 +84,10 @@ def _examples(declared: RouteEffect, route: Route, patterns: Collection[str], pr
     name, is_rest = unknown[0].groups()
     defaults = {one[1]: _ANY for one in unknown}
     folder = prefix + restate(defaults | {name: "\0"}).full_path(route.mount_path).partition("\0")[0]
-    for pattern in patterns:
-        if overlaps(pattern, folder):
-            below = [_ANY if one == "+" else one.replace("*", _ANY) for one in pattern.split("/")[folder.count("/") :]]
-            yield restate(defaults | {name: "/".join(below if is_rest else below[:1]) or _ANY})
+    tails = [pattern.split("/")[folder.count("/") :] or ["*"] for pattern in patterns if overlaps(pattern, folder)]
+    depth_max = max(map(len, tails), default=0) + 1
+    for tail in tails:
+        segments = [_ANY if one == "+" else one.replace("*", _ANY) for one in (tail if is_rest else tail[:1])]
+        # A more specific rule may override a final "*" at some depths only.
+        for more in range(depth_max if is_rest and tail[-1].endswith("*") else 1):
+            yield restate(defaults | {name: "/".join(segments + [_ANY] * more)})

@@ -138,7 +138,7 @@ _PLUGIN_FIELDS = {
 _BUILT_IN_HEADERS = {"system": "Accept", "identity": "Authorization"}
 """The request header that a built-in mount reads: for the format of metrics, and for OIDC clients."""
 
-_MOVE = (Via("update remount", in_handler=True),)
+_MOVE = (Via("update remount", in_handler=True, adds=("type",)),)
 _DISABLE = {
     Kind.SECRET: Effect("mount.disable", "delete mounts/{path...}", _MOVE),
     Kind.AUTH: Effect("auth_method.disable", "delete auth/{path...}", _MOVE),

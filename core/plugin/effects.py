@@ -57,6 +57,7 @@ class Via:
     fixed: captures of the canonical path that have a constant value on this route.
     resets: the canonical route's parameter that this route resets. It is checked as if it were sent as null.
     any_name: the handler checks the canonical route under each name of the object, not only the one in the path.
+    adds: the canonical route's parameters that the handler checks although the request does not send them.
     """
 
     route: str
@@ -69,6 +70,7 @@ class Via:
     fixed: Mapping[str, str] = field(default_factory=dict)
     resets: str = ""
     any_name: bool = False
+    adds: Collection[str] = ()
 
 
 def vault_routes(*routes: str) -> tuple[Via, ...]:

@@ -22,7 +22,9 @@ from holdfast.proto.errors import InvalidArgument, NotFound
 _RECORD = "zeroaddress"
 
 WRITE_ROLE = Effect(
-    "role.write", "update roles/{role}", (Via("update config/zeroaddress", Check.NOT_EXCLUDED, in_handler=True),)
+    "role.write",
+    "update roles/{role}",
+    (Via("update config/zeroaddress", Check.NOT_EXCLUDED, in_handler=True, adds=("cidr_list",)),),
 )
 """Listing a role here replaces its CIDR lists, so a policy that protects the role applies."""
 

@@ -36,8 +36,8 @@ _FIXES = {
     (ALLOWED, "no_policy"): "No policy applies to this path. Block it at the load balancer if it must stay closed.",
     (ALLOWED, "renewal"): "Revoke the token if it must not be renewed.",
     (UNKNOWN, "changed"): "Replay a log that begins after the change, against a snapshot from the end of that log.",
-    (UNKNOWN, "effect"): "Check whether {rule} matches the object of these requests: see 'Other routes to the same"
-    " object'. If so, grant the effect there.",
+    (UNKNOWN, "effect"): "If {rule} matches the object of these requests, grant their own path in a separate rule. If"
+    " that is not enough, exempt that object alone. See 'Other routes to the same object' in 'Policies'.",
     (UNKNOWN, "identity"): "Run `holdfast migrate verify`, which compares entities and groups.",
     (UNKNOWN, "hashed_value"): "Add the parameter to the mount's audit_non_hmac_request_keys in Vault, and replay a"
     " newer log.",

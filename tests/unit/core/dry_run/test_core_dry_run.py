@@ -8,6 +8,7 @@ import random
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -124,6 +125,42 @@ async def test_request_that_its_handler_denies_is_never_predicted_as_allowed(
         outcomes[predicted, real] += 1
     assert outcomes["unknown", "denied"]
     assert outcomes["unknown", "allowed"] < outcomes["allowed", "allowed"] / 2
+
+
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        ({"sys/mounts/*": "", "sys/mounts/+": None}, "unknown"),
+        ({"sys/mounts/*": "", "sys/mounts/+": None, "sys/mounts/+/+/*": None}, "unknown"),
+        ({"sys/mounts/*": "", "sys/mounts/any": None}, "unknown"),
+        ({"sys/mounts/*": "", "sys/remount": None}, "allowed"),
+        ({"sys/*": "type"}, "unknown"),
+        ({"sys/*": "description"}, "allowed"),
+    ],
+)
+async def test_remount_is_unknown_only_if_a_rule_may_deny_it(rules: dict[str, str | None], expected: str) -> None:
+    """rules: for each pattern, None grants everything, "" only reads, and a name denies that parameter."""
+    node, everything = await imported(), 'capabilities = ["read", "update", "delete", "sudo"]'
+    bodies = {None: everything, "": 'capabilities = ["read"]'}
+    blocks = [
+        f'path "{pattern}" {{ {bodies.get(name) or f"{everything} denied_parameters = {{ {name} = [] }}"} }}'
+        for pattern, name in ({"sys/*": None} | rules).items()
+    ]
+    await put_policy(node, "\n".join(blocks))
+    await node.ask("update", "sys/mounts/team/kv", {"type": "kv"})
+    data = {"from": "team/kv", "to": "team/new"}
+    predicted, _ = await verdict(node, "update", "sys/remount", policies=["app"], data=dict.fromkeys(data, UNKNOWN))
+    assert predicted == expected
+    token = await node.token_by("auth/token/create", {"policies": ["app"]})
+    with pytest.raises(PermissionDenied) if expected == "unknown" else nullcontext():
+        await node.ask("update", "sys/remount", data, token=token)
+
+
+async def test_parameter_constraint_that_admission_has_checked_leaves_a_result_certain() -> None:
+    node = await imported()
+    await put_policy(node, 'path "*" { capabilities = ["update", "delete"]\ndenied_parameters = {policies = []} }')
+    for operation, path, data in [("update", "identity/entity", {"name": UNKNOWN}), ("delete", "kv/metadata/a", {})]:
+        assert await verdict(node, operation, path, policies=["app"], data=data) == ("allowed", "")
 
 
 async def test_decisions_equal_those_of_real_requests() -> None:
