@@ -86,6 +86,12 @@ def deciding_pattern(
     return max(candidates, key=functools.cmp_to_key(lambda a, b: 0 if a == b else (-1 if lower(a, b) else 1)))
 
 
+def deciding_rules(rules: Sequence[Mapping[str, Any]], path: str, operation: str) -> list[Mapping[str, Any]]:
+    about_lists = {rule["path"] for rule in rules if {"list", "deny"} & set(rule["capabilities"])}
+    pattern = deciding_pattern([rule["path"] for rule in rules], path, operation, about_lists)
+    return [rule for rule in rules if rule["path"] == pattern]
+
+
 def allowed(
     rules: Sequence[Mapping[str, Any]],
     path: str,
@@ -95,11 +101,7 @@ def allowed(
     wrap_s: int | None,
 ) -> bool:
     """rules: {"path", "capabilities", and optionally "allowed", "denied", "required", "min", "max"} of all policies."""
-    about_lists = {rule["path"] for rule in rules if {"list", "deny"} & set(rule["capabilities"])}
-    pattern = deciding_pattern([rule["path"] for rule in rules], path, operation, about_lists)
-    if pattern is None:
-        return False
-    same = [rule for rule in rules if rule["path"] == pattern]
+    same = deciding_rules(rules, path, operation)
     capabilities = {capability for rule in same for capability in rule["capabilities"]}
     if "deny" in capabilities or operation not in capabilities or (sudo and "sudo" not in capabilities):
         return False

@@ -172,8 +172,7 @@ class Model(Gate):
         if "root" in who.policies:
             return {"capabilities": ["root"]}
         asked, rules = space.path.removeprefix(who.space.path) + data["paths"][0], self.rules(who)
-        pattern = naive_policy.deciding_pattern([rule["path"] for rule in rules], asked, "list")
-        found = {one for rule in rules if rule["path"] == pattern for one in rule["capabilities"]}
+        found = {one for rule in naive_policy.deciding_rules(rules, asked, "list") for one in rule["capabilities"]}
         return {"capabilities": ["deny"] if "deny" in found or not found else sorted(found)}
 
     def seen(self, who: Token, space: Space) -> dict[str, set[str]]:

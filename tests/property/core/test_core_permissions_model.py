@@ -441,6 +441,14 @@ def test_each_pattern_shows_the_same_mounts_as_in_the_model(state: Permissions, 
             state.look([3, 5], header, "sys/internal/ui/mounts")
 
 
+@pytest.mark.parametrize("capability", ["list", "read", "deny"])
+def test_capabilities_on_a_folder_match_the_model(state: Permissions, capability: str) -> None:
+    for pattern in PATTERNS:
+        state.write_policy(0, "", "p0", [{"path": pattern, "capabilities": [capability]}])
+        folder = pattern.replace("+", "x").replace("*", "x").removesuffix("/")
+        state.ask(3, OWN, "update", "sys/capabilities-self", {"paths": [f"{folder}/"]})
+
+
 RESTRICTIONS: list[dict[str, Any]] = [
     *({"capabilities": names} for names in (EVERYTHING, ["deny"], ["read"], ["update"], ["delete"])),
     {"capabilities": EVERYTHING, "denied": {"*": []}},
