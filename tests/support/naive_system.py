@@ -56,8 +56,8 @@ class Model(Gate):
             case ["sys", "policies", "acl"]:
                 names_of = lambda: {*space.policies, "default", "root"}  # noqa: E731
                 return Path({"read": names_of, "list": names_of})
-            case ["sys", "policies", "acl", name]:
-                name = name.lower()
+            case ["sys", "policies", "acl", *names]:
+                name = "/".join(names).lower()
                 write, delete = partial(self.write_policy, space, name, data), partial(_delete_policy, space, name)
                 there = name in ("default", *space.policies)
                 operations = {"read": partial(_read, there), "update": write, "delete": delete}

@@ -62,6 +62,7 @@ PATTERNS = [
     "sys/policies/acl/p1", "sys/namespaces/*", "sys/namespaces/+", "sys/internal/ui/mounts", "identity/entity/id/+",
     "auth/token/*", "auth/token/create", "auth/token/create-orphan", "auth/token/+", "cubbyhole/*", "cubbyhole/x",
 ]  # fmt: skip
+WILDCARD_VALUES = ["x", "kv", "p0", "x/y"]
 NEEDED: dict[str, dict[str, Any]] = {
     "sys/mounts/": {"type": "notes"},
     "sys/auth/": {"type": "door"},
@@ -225,16 +226,19 @@ class Permissions(RuleBasedStateMachine):
 
     @rule(
         which=st.lists(st.tuples(ONE, st.integers(0, 9), OPERATIONS), min_size=3, max_size=10),
-        name=st.sampled_from(["x", "kv", "p0", "x/y"]),
+        name=st.sampled_from(WILDCARD_VALUES),
     )
     def use_rules(self, which: list[tuple[int, int, str]], name: str) -> None:
         """Request paths that the tokens' own rules match, so that many requests are allowed."""
         for who, number, operation in which:
             rules = self.model.rules(self.token(who))
             if rules:
-                path = rules[number % len(rules)]["path"].replace("+", name.split("/")[0]).replace("*", name)
-                data = next((data for begin, data in NEEDED.items() if path.startswith(begin)), {"text": "one"})
-                self.ask(who, OWN, operation, path, data if operation in ("create", "update") else {})
+                self.use_pattern(who, rules[number % len(rules)]["path"], name, operation)
+
+    def use_pattern(self, who: int, pattern: str, name: str, operation: str) -> None:
+        path = pattern.replace("+", name.split("/")[0]).replace("*", name)
+        data = next((data for begin, data in NEEDED.items() if path.startswith(begin)), {"text": "one"})
+        self.ask(who, OWN, operation, path, data if operation in ("create", "update") else {})
 
     @rule(who=WHO, header=SPACES, within=WITHIN, operation=OPERATIONS, at=MOUNTS, key=KEYS, data=TEXTS)
     def store(
@@ -447,6 +451,13 @@ def test_capabilities_on_a_folder_match_the_model(state: Permissions, capability
         state.write_policy(0, "", "p0", [{"path": pattern, "capabilities": [capability]}])
         folder = pattern.replace("+", "x").replace("*", "x").removesuffix("/")
         state.ask(3, OWN, "update", "sys/capabilities-self", {"paths": [f"{folder}/"]})
+
+
+@pytest.mark.parametrize("name", WILDCARD_VALUES)
+def test_each_path_of_a_pattern_has_the_same_operations_as_in_the_model(state: Permissions, name: str) -> None:
+    for pattern in PATTERNS:
+        for operation in ("create", "read", "update", "patch", "list", "delete"):
+            state.use_pattern(1, pattern.replace("{{identity.entity.id}}", "{entity}"), name, operation)
 
 
 RESTRICTIONS: list[dict[str, Any]] = [
