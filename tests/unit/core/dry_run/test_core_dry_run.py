@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 import itertools
 import random
@@ -18,6 +19,8 @@ from support.core_node import CoreNode, RecordingAuditDevice
 from holdfast.core.audit import AuditBroker
 from holdfast.core.dry_run.messages import UNKNOWN
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.names import BATCH
+from holdfast.core.policy.acl import Acl
 from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
 from holdfast.server.plugins import load
@@ -154,6 +157,55 @@ async def test_remount_is_unknown_only_if_a_rule_may_deny_it(rules: dict[str, st
     token = await node.token_by("auth/token/create", {"policies": ["app"]})
     with pytest.raises(PermissionDenied) if expected == "unknown" else nullcontext():
         await node.ask("update", "sys/remount", data, token=token)
+
+
+async def test_large_policy_is_searched_once_for_a_batch_and_lets_other_tasks_run(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    node, rules, decide_path = await imported(), 5 * BATCH, Acl.decide
+    patterns = ["sys/leases/renew", "sys/leases/renew" + "/deep" * 100]
+    patterns += [f"sys/leases/renew/team{number}/*" for number in range(rules)]
+    await put_policy(node, "\n".join(f'path "{pattern}" {{ capabilities = ["update"] }}' for pattern in patterns))
+    by_iteration = [0]
+
+    def count(acl: Acl, access: Any) -> Any:
+        if not by_iteration[-1]:
+            asyncio.get_running_loop().call_soon(by_iteration.append, 0)
+        by_iteration[-1] += 1
+        return decide_path(acl, access)
+
+    monkeypatch.setattr(Acl, "decide", count)
+    question = {"operation": "update", "path": patterns[0], "policies": ["app"], "data": {"lease_id": UNKNOWN}}
+    response = await node.ask("update", REQUESTS, {"requests": [question] * 5})
+    assert [result["outcome"] for result in response["results"]] == ["allowed"] * 5
+    assert rules < sum(by_iteration) < 5 * rules
+    assert max(by_iteration) < 2 * BATCH
+
+
+async def test_question_about_a_handlers_effect_has_the_same_result_in_a_batch_as_alone() -> None:
+    node, everything = await imported(), 'capabilities = ["read", "update", "delete", "sudo"]'
+    await node.ask("update", "sys/namespaces/team")
+    restrictions = {
+        "open": 'path "unrelated" { capabilities = ["deny"] }',
+        "mounts": 'path "sys/mounts/a" { capabilities = ["deny"] }',
+        "child": 'path "team/sys/mounts/a" { capabilities = ["deny"] }',
+        "purge": 'path "kv/purge/a" { capabilities = ["deny"] }',
+        "wrapped": f'path "sys/mounts/*" {{ {everything}\nmin_wrapping_ttl = "30s" }}',
+        "own": 'path "sys/mounts/{{identity.entity.metadata.team}}" { capabilities = ["deny"] }',
+    }
+    for name, rule in restrictions.items():
+        await node.ask("update", f"sys/policies/acl/{name}", {"policy": f'path "*" {{ {everything} }}\n{rule}'})
+    entities = [await node.ask("update", "identity/entity", {"metadata": one}) for one in ({}, {"team": "a"})]
+    move = {"operation": "update", "data": {"from": UNKNOWN, "to": UNKNOWN}}
+    requests = [move | {"path": f"{namespace}sys/remount"} for namespace in ("", "team/")]
+    requests += [{"operation": "delete", "path": f"kv/metadata/{name}"} for name in "ab"]
+    questions = [
+        request | {"policies": [name], "entity_id": entity["id"], "wrap_ttl_s": wrap_s, "token_namespace": ""}
+        for request, name, entity, wrap_s in itertools.product(requests, restrictions, entities, (0, 60))
+    ]
+    alone = [await decide(node, **question) for question in questions]
+    assert (await node.ask("update", REQUESTS, {"requests": questions}))["results"] == alone
+    assert {"allowed", "unknown"} == {result["outcome"] for result in alone}
 
 
 async def test_parameter_constraint_that_admission_has_checked_leaves_a_result_certain() -> None:
