@@ -2,9 +2,12 @@
 
 import contextlib
 import os
+import re
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator, Mapping
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +16,10 @@ from support.running import Running, eventually
 from support.vault_server import kill_with_plugins, vault_command
 
 from holdfast.client.local_node import LOOPBACK, free_ports
+
+_TIDY_PERIOD_S = 60
+_TIDY_MARGIN_S = 4
+_TIDY_TIMER_START = re.compile(r"^(\S+) .*starting rollback manager$", re.MULTILINE)
 
 
 class Api:
@@ -76,6 +83,11 @@ class RaftVault(Api):
         self._process: subprocess.Popen[bytes] | None = None
         self.configure(storage)
 
+    def request(self, method: str, path: str, body: Any = None, **options: Any) -> requests.Response:
+        if method == "POST" and path.endswith(("/secret-id", "/custom-secret-id")):
+            self._avoid_tidy()
+        return super().request(method, path, body, **options)
+
     def storage_settings(self, storage: str) -> str:
         """Return the body of the storage stanza for "raft" or "file"."""
         (self.directory / storage).mkdir(exist_ok=True)
@@ -132,6 +144,17 @@ class RaftVault(Api):
         assert response.ok, response.text
         file.write_bytes(response.content)
         return file
+
+    def _avoid_tidy(self) -> None:
+        """Wait if AppRole's periodic tidy is about to run, or has just begun.
+
+        Vault 1.21 stores a secret ID's accessor before the secret ID. A tidy that runs between the two writes deletes
+        the accessor, and Vault then rejects the secret ID that it has issued. The tidy cannot be turned off.
+        """
+        started = datetime.fromisoformat(_TIDY_TIMER_START.findall((self.directory / "log").read_text())[-1])
+        periods, elapsed_s = divmod(time.time() - started.timestamp() + _TIDY_MARGIN_S, _TIDY_PERIOD_S)
+        if periods:
+            time.sleep(max(0, 2 * _TIDY_MARGIN_S - elapsed_s))
 
     def _status(self, path: str) -> int:
         assert self._process is not None
