@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
-from weakref import WeakKeyDictionary
 
 from holdfast.core.dry_run.admission import CallsExternal, DryRunAdmission, DryRunPolicy, Trial
 from holdfast.core.dry_run.callers import find_callers, with_alias_metadata
-from holdfast.core.dry_run.handler_effects import Restriction, find_restriction, handler_effects
+from holdfast.core.dry_run.handler_effects import find_restriction, handler_effects
 from holdfast.core.dry_run.messages import HEAD_OPERATION, Outcome, Result, has_unknown
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import MatchedPath
@@ -23,7 +22,7 @@ from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.contract import Guard
 from holdfast.core.plugin.hooks import NO_HOOKS
-from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Source
+from holdfast.core.policy.acl import AccessRequest, Decision, Source
 from holdfast.core.policy.effects import describe_denial
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.store import StoredPolicies
@@ -60,8 +59,6 @@ class Decider:
         self._admission = admission
         self._policy = policy
         self._policies = policies
-        self._restrictions: WeakKeyDictionary[Acl, dict[Hashable, Restriction | None]] = WeakKeyDictionary()
-        """The results of `find_restriction`, whose cost grows with the number of rules."""
 
     async def decide(self, question: Mapping[str, Any]) -> Result:
         """Return the decision about a request, which has the fields of `messages.QUESTION`."""
@@ -172,12 +169,8 @@ class Decider:
         subject = None if token.identity is None else token.identity.subject
         acl = await self._policies.acl(txn, token.scope, token.policies, subject)
         prefix = admitted.target.namespace_path.scope.path.removeprefix(token.scope.path)
-        known, route = self._restrictions.setdefault(acl, {}), admitted.route
-        key = route.view_prefix, access.path, access.operation, access.wrap_s, access.address
-        if key not in known:
-            decide = partial(self._policies.decide, txn, token)
-            known[key] = await find_restriction(decide, acl.merged_rules(), route, access, own, prefix)
-        if found := known[key]:
+        decide = partial(self._policies.decide, txn, token)
+        if found := await find_restriction(decide, acl.merged_rules(), admitted.route, access, own, prefix):
             effect, decision = found
             result.outcome, result.cause = Outcome.UNKNOWN, "effect"
             result.detail = describe_denial(effect, "a rule may deny it")

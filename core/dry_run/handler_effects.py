@@ -14,7 +14,6 @@ import msgspec
 from holdfast.core.mounts.router import Route
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.effects import Check, EffectRequest, RouteEffect
-from holdfast.core.plugin.names import paced
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.effects import decide_effect
 from holdfast.core.policy.patterns import overlaps
@@ -24,8 +23,6 @@ _ANY = "\uffff"
 """Stands for a name that no rule spells out. It is not a valid character."""
 
 _WITH_PARAMETERS = (Operation.UPDATE, Operation.PATCH)
-
-Restriction = tuple[EffectRequest, Decision]
 
 
 def handler_effects(route: Route) -> list[RouteEffect]:
@@ -44,14 +41,14 @@ async def find_restriction(
     access: AccessRequest,
     own: Decision,
     prefix: str,
-) -> Restriction | None:
+) -> tuple[EffectRequest, Decision] | None:
     """Return an effect of an admitted request that the policies restrict for some object, with their decision.
 
     patterns: those of the caller's rules. access, own: the query and the decision for the request's own path.
     prefix: the path from the policies' namespace to the request's.
     """
     for declared in handler_effects(route):
-        async for effect in paced(_examples(declared, route, patterns, prefix)):
+        for effect in _examples(declared, route, patterns, prefix):
             query = msgspec.structs.replace(
                 access, path=prefix + effect.full_path(route.mount_path), operation=effect.operation
             )
@@ -88,9 +85,9 @@ def _examples(declared: RouteEffect, route: Route, patterns: Collection[str], pr
     defaults = {one[1]: _ANY for one in unknown}
     folder = prefix + restate(defaults | {name: "\0"}).full_path(route.mount_path).partition("\0")[0]
     tails = [pattern.split("/")[folder.count("/") :] or ["*"] for pattern in patterns if overlaps(pattern, folder)]
-    # A more specific rule may override a final "*" at some depths only. That changes at its own depth and the next.
-    depths = sorted({len(tail) + more for tail in tails for more in (0, 1)})
+    depth_max = max(map(len, tails), default=0) + 1
     for tail in tails:
         segments = [_ANY if one == "+" else one.replace("*", _ANY) for one in (tail if is_rest else tail[:1])]
-        for depth in depths[depths.index(len(tail)) :] if is_rest and tail[-1].endswith("*") else [len(segments)]:
-            yield restate(defaults | {name: "/".join(segments + [_ANY] * (depth - len(segments)))})
+        # A more specific rule may override a final "*" at some depths only.
+        for more in range(depth_max if is_rest and tail[-1].endswith("*") else 1):
+            yield restate(defaults | {name: "/".join(segments + [_ANY] * more)})

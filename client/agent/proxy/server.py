@@ -14,6 +14,7 @@ import socket
 import socketserver
 import ssl
 import stat
+import struct
 import sys
 import threading
 import traceback
@@ -275,6 +276,8 @@ class _Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b"0\r\n\r\n")
         except Unreachable:
             self.close_connection = True  # the missing bytes or final chunk signal the failure
+            if length is None and not chunked:  # an orderly close would mark the body as complete, so send a reset
+                self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:  # noqa: ARG002
         """Send the base class's errors as JSON."""

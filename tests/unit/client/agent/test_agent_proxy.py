@@ -30,6 +30,7 @@ from holdfast.client.agent.proxy.server import Listener
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ListenerSettings, ProxySettings, ServerTls
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
+from holdfast.client.local_node import free_ports
 from holdfast.common.clock import elapsed_s
 
 JSON = (("Content-Type", "application/json"),)
@@ -424,20 +425,27 @@ def test_silent_stream_ends_at_the_node_when_its_client_disconnects(tmp_path: Pa
         assert ended.wait(30)
 
 
+@pytest.mark.parametrize("length", [None, WHOLE_BYTES_MAX + 1])
 @pytest.mark.parametrize("version", ["1.0", "1.1"])
-def test_stream_that_ends_before_its_length_is_incomplete_for_the_client(
-    tmp_path: Path, node: Node, version: str
+def test_truncated_stream_is_incomplete_for_the_client(
+    tmp_path: Path, node: Node, version: str, length: int | None
 ) -> None:
     def truncated() -> Iterator[bytes]:
         yield b"start"
         raise Unreachable
 
-    node.responses = [ProxyResponse(200, (), truncated(), length=WHOLE_BYTES_MAX + 1)]
-    with proxy(tmp_path, node.address) as ask, closing(ask.connect()) as connection:
-        connection.sock.sendall(f"GET /v1/sys/storage/raft/snapshot HTTP/{version}\r\n\r\n".encode())
-        with http.client.HTTPResponse(connection.sock) as response:
+    node.responses = [ProxyResponse(200, (), truncated(), length=length)]
+    config = ClientConfig((node.address,), ca_file=tmp_path / "ca.pem")
+    settings = ProxySettings([ListenerSettings(host="127.0.0.1", port=(port := free_ports(1)[0]))])
+    with (
+        closing(Proxy(settings, config, own=lambda: "own", ended=lambda: None, quits=lambda: None)),
+        socket.create_connection(("127.0.0.1", port), timeout=30) as connection,
+    ):
+        connection.sendall(f"GET /v1/sys/storage/raft/snapshot HTTP/{version}\r\n\r\n".encode())
+        with http.client.HTTPResponse(connection) as response:
             response.begin()
-            with pytest.raises(http.client.IncompleteRead):
+            is_unframed = version == "1.0" and length is None
+            with pytest.raises(ConnectionResetError if is_unframed else http.client.IncompleteRead):
                 response.read()
 
 
