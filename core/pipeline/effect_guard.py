@@ -183,7 +183,8 @@ class EffectGuard:
 
     def _access(self, routed: RoutedRequest, path: str, operation: Operation) -> AccessRequest:
         """Build a policy query, without parameters, for a path in the request's mount."""
-        place = NamespacePath(routed.target.namespace_path.scope, routed.route.mount_path + path)
+        mount_path = routed.route.mount_path
+        place = NamespacePath(routed.target.namespace_path.scope, mount_path + path if path else mount_path[:-1])
         access = access_request(routed.request, place, routed.token, operation, self.runtime.now())
         return msgspec.structs.replace(access, data={})
 

@@ -6,6 +6,7 @@ the mounts, so no handler reaches an external system.
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -280,6 +281,16 @@ async def test_a_rule_on_a_lease_holds_when_the_body_names_the_lease(verb: str) 
             await node.ask("update", f"{path}/granted/lease", data)
     only_the_body = rule(f"sys/leases/{verb}") + rule(f"sys/leases/{verb}/*", DENY)
     await node.ask("update", f"sys/leases/{verb}", data, token=await token_with(node, only_the_body))
+
+
+@pytest.mark.parametrize("verb", ["renew", "revoke"])
+@pytest.mark.parametrize("folder", ["sys/leases", "sys"])
+async def test_rule_that_names_a_lease_path_decides_although_a_wildcard_matches_too(verb: str, folder: str) -> None:
+    node, path = await lease_node(), f"{folder}/{verb}"
+    for wildcard, restriction in itertools.product(["*", "sys/*", "sys/+/*", "unrelated"], [DENY, '["read"]']):
+        data = {"lease_id": (await issue_lease(node)).lease_id}
+        policy = rule(wildcard) + rule(path) + rule(f"sys/leases/{verb}/*", restriction)
+        await node.ask("update", path, data, token=await token_with(node, policy))
 
 
 async def test_why_denied_recognizes_other_spellings_and_sudo() -> None:
