@@ -1,22 +1,27 @@
 """Finds a policy rule that may deny a request in its handler, which a dry run does not run.
 
-The object of such an effect comes from hashed parameters or from stored data. So each of the caller's rules supplies
-objects that it matches, and the effect is decided for those.
+The object of such an effect comes from hashed parameters or from stored data. So each of the caller's rules that
+might restrict the effect supplies objects that it matches, and the effect is decided for those.
 """
 
 from __future__ import annotations
 
+import asyncio
 import re
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 
 import msgspec
 
 from holdfast.core.mounts.router import Route
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.effects import Check, EffectRequest, RouteEffect
-from holdfast.core.policy.acl import AccessRequest, Decision
+from holdfast.core.policy.acl import AccessRequest, Decision, MergedRules, Reason
 from holdfast.core.policy.effects import decide_effect
 from holdfast.core.policy.patterns import overlaps
+from holdfast.core.policy.rules import Capability
+
+EXAMPLES_MAX = 128
+"""The maximum number of objects that are decided for one request. The rule of a further one is assumed to deny it."""
 
 _CAPTURE = re.compile(r"\{(\w+)(\.\.\.)?\}")
 _ANY = "\uffff"
@@ -36,7 +41,7 @@ def handler_effects(route: Route) -> list[RouteEffect]:
 
 async def find_restriction(
     decide: Callable[[AccessRequest], Awaitable[Decision]],
-    patterns: Collection[str],
+    rules: Mapping[str, MergedRules],
     route: Route,
     access: AccessRequest,
     own: Decision,
@@ -44,11 +49,15 @@ async def find_restriction(
 ) -> tuple[EffectRequest, Decision] | None:
     """Return an effect of an admitted request that the policies restrict for some object, with their decision.
 
-    patterns: those of the caller's rules. access, own: the query and the decision for the request's own path.
+    rules: the caller's, by pattern. access, own: the query and the decision for the request's own path.
     prefix: the path from the policies' namespace to the request's.
     """
+    await asyncio.sleep(0)
+    count = 0
     for declared in handler_effects(route):
-        for effect in _examples(declared, route, patterns, prefix):
+        for effect, source in _examples(declared, route, rules, own, prefix):
+            if (count := count + 1) > EXAMPLES_MAX:
+                return effect, Decision(Reason.DENIED, deciding=source)
             query = msgspec.structs.replace(
                 access, path=prefix + effect.full_path(route.mount_path), operation=effect.operation
             )
@@ -70,8 +79,17 @@ def _limits_parameters(declared: RouteEffect, decision: Decision, own: Decision)
     return bool(names)
 
 
-def _examples(declared: RouteEffect, route: Route, patterns: Collection[str], prefix: str) -> Iterator[EffectRequest]:
-    """Yield an effect for the object that the request's path names, or else for objects of each pattern."""
+def _may_restrict(rule: MergedRules, operation: Operation) -> bool:
+    return rule.conditional or Capability.DENY in rule.capabilities or Capability(operation) not in rule.capabilities
+
+
+def _examples(
+    declared: RouteEffect, route: Route, rules: Mapping[str, MergedRules], own: Decision, prefix: str
+) -> Iterator[tuple[EffectRequest, MergedRules | None]]:
+    """Yield an effect for the object that the request's path names, or else for objects of rules, each with its rule.
+
+    The request's own rule supplies objects too, because some restrictions apply only where that rule also matches.
+    """
     effect, via = declared.effect, declared.via
 
     def restate(captures: dict[str, str]) -> EffectRequest:
@@ -79,15 +97,18 @@ def _examples(declared: RouteEffect, route: Route, patterns: Collection[str], pr
 
     unknown = [one for one in _CAPTURE.finditer(effect.route) if via.any_name or one[1] not in route.fields]
     if not unknown:
-        yield restate({})
+        yield restate({}), None
         return
     name, is_rest = unknown[0].groups()
     defaults = {one[1]: _ANY for one in unknown}
     folder = prefix + restate(defaults | {name: "\0"}).full_path(route.mount_path).partition("\0")[0]
-    tails = [pattern.split("/")[folder.count("/") :] or ["*"] for pattern in patterns if overlaps(pattern, folder)]
-    depth_max = max(map(len, tails), default=0) + 1
-    for tail in tails:
+    start, own_pattern = folder.count("/"), own.deciding and own.deciding.pattern
+    tails = {pattern: pattern.split("/")[start:] or ["*"] for pattern in rules if overlaps(pattern, folder)}
+    # A more specific rule may override a final "*" at some depths only. That changes at its own depth and the next.
+    depths = sorted({len(tail) + more for tail in tails.values() for more in (0, 1)})
+    for pattern, tail in tails.items():
+        if pattern != own_pattern and not _may_restrict(rules[pattern], effect.operation):
+            continue
         segments = [_ANY if one == "+" else one.replace("*", _ANY) for one in (tail if is_rest else tail[:1])]
-        # A more specific rule may override a final "*" at some depths only.
-        for more in range(depth_max if is_rest and tail[-1].endswith("*") else 1):
-            yield restate(defaults | {name: "/".join(segments + [_ANY] * more)})
+        for depth in depths[depths.index(len(tail)) :] if is_rest and tail[-1].endswith("*") else [len(segments)]:
+            yield restate(defaults | {name: "/".join(segments + [_ANY] * (depth - len(segments)))}), rules[pattern]

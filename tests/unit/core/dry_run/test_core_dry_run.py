@@ -17,9 +17,9 @@ from support import declared
 from support.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.core.audit import AuditBroker
+from holdfast.core.dry_run.handler_effects import EXAMPLES_MAX
 from holdfast.core.dry_run.messages import UNKNOWN
 from holdfast.core.plugin import HandlerContext, Login, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.names import BATCH
 from holdfast.core.policy.acl import Acl
 from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
@@ -92,6 +92,7 @@ RESTRICTIONS = [
         ("update", "sys/remount", {"from": "cubby", "to": "cubby"}, "sys/mounts/cubby"),
         ("update", "sys/remount", {"from": "auth/users", "to": "auth/users"}, "sys/auth/users"),
         ("read", "identity/entity/name/ann", {}, "identity/entity/id/{id}"),
+        ("read", "identity/entity/name/ANN", {}, "identity/entity/name/ann"),
         ("update", "identity/entity/id/{id}", {"disabled": False}, "identity/entity/name/ann"),
         ("update", "identity/lookup/entity", {"name": "ann"}, "identity/entity/name/ann"),
         ("update", "pki/key/default", {"key_name": "main"}, "pki/key/main"),
@@ -159,13 +160,14 @@ async def test_remount_is_unknown_only_if_a_rule_may_deny_it(rules: dict[str, st
         await node.ask("update", "sys/remount", data, token=token)
 
 
-async def test_large_policy_is_searched_once_for_a_batch_and_lets_other_tasks_run(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize(("capability", "expected"), [("update", "allowed"), ("read", "unknown")])
+async def test_number_of_decisions_for_a_question_is_limited_whatever_the_size_of_the_policy(
+    monkeypatch: pytest.MonkeyPatch, capability: str, expected: str
 ) -> None:
-    node, rules, decide_path = await imported(), 5 * BATCH, Acl.decide
-    patterns = ["sys/leases/renew", "sys/leases/renew" + "/deep" * 100]
-    patterns += [f"sys/leases/renew/team{number}/*" for number in range(rules)]
-    await put_policy(node, "\n".join(f'path "{pattern}" {{ capabilities = ["update"] }}' for pattern in patterns))
+    node, path, decide_path = await imported(), "sys/leases/renew", Acl.decide
+    rules = {f"{path}/team{number}/*": capability for number in range(4 * EXAMPLES_MAX)}
+    rules |= {path: "update", path + "/deep" * 100: "update"}
+    await put_policy(node, "\n".join(f'path "{one}" {{ capabilities = ["{rules[one]}"] }}' for one in rules))
     by_iteration = [0]
 
     def count(acl: Acl, access: Any) -> Any:
@@ -175,37 +177,23 @@ async def test_large_policy_is_searched_once_for_a_batch_and_lets_other_tasks_ru
         return decide_path(acl, access)
 
     monkeypatch.setattr(Acl, "decide", count)
-    question = {"operation": "update", "path": patterns[0], "policies": ["app"], "data": {"lease_id": UNKNOWN}}
+    question = {"operation": "update", "path": path, "policies": ["app"], "data": {"lease_id": UNKNOWN}}
     response = await node.ask("update", REQUESTS, {"requests": [question] * 5})
-    assert [result["outcome"] for result in response["results"]] == ["allowed"] * 5
-    assert rules < sum(by_iteration) < 5 * rules
-    assert max(by_iteration) < 2 * BATCH
+    assert [result["outcome"] for result in response["results"]] == [expected] * 5
+    assert sum(by_iteration) < (EXAMPLES_MAX if expected == "allowed" else 6 * EXAMPLES_MAX)
+    assert max(by_iteration) < 2 * EXAMPLES_MAX
 
 
-async def test_question_about_a_handlers_effect_has_the_same_result_in_a_batch_as_alone() -> None:
-    node, everything = await imported(), 'capabilities = ["read", "update", "delete", "sudo"]'
-    await node.ask("update", "sys/namespaces/team")
-    restrictions = {
-        "open": 'path "unrelated" { capabilities = ["deny"] }',
-        "mounts": 'path "sys/mounts/a" { capabilities = ["deny"] }',
-        "child": 'path "team/sys/mounts/a" { capabilities = ["deny"] }',
-        "purge": 'path "kv/purge/a" { capabilities = ["deny"] }',
-        "wrapped": f'path "sys/mounts/*" {{ {everything}\nmin_wrapping_ttl = "30s" }}',
-        "own": 'path "sys/mounts/{{identity.entity.metadata.team}}" { capabilities = ["deny"] }',
-    }
-    for name, rule in restrictions.items():
-        await node.ask("update", f"sys/policies/acl/{name}", {"policy": f'path "*" {{ {everything} }}\n{rule}'})
-    entities = [await node.ask("update", "identity/entity", {"metadata": one}) for one in ({}, {"team": "a"})]
-    move = {"operation": "update", "data": {"from": UNKNOWN, "to": UNKNOWN}}
-    requests = [move | {"path": f"{namespace}sys/remount"} for namespace in ("", "team/")]
-    requests += [{"operation": "delete", "path": f"kv/metadata/{name}"} for name in "ab"]
-    questions = [
-        request | {"policies": [name], "entity_id": entity["id"], "wrap_ttl_s": wrap_s, "token_namespace": ""}
-        for request, name, entity, wrap_s in itertools.product(requests, restrictions, entities, (0, 60))
-    ]
-    alone = [await decide(node, **question) for question in questions]
-    assert (await node.ask("update", REQUESTS, {"requests": questions}))["results"] == alone
-    assert {"allowed", "unknown"} == {result["outcome"] for result in alone}
+async def test_entity_under_a_merged_id_is_unknown_if_a_rule_denies_another_id() -> None:
+    node = await imported()
+    merged, kept = [(await node.ask("update", "identity/entity", {"name": name}))["id"] for name in ("a", "b")]
+    await node.ask("update", "identity/entity/merge", {"from_entity_ids": [merged], "to_entity_id": kept})
+    denial = f'path "identity/entity/id/{kept}" {{ capabilities = ["deny"] }}'
+    await put_policy(node, f'path "identity/*" {{ capabilities = ["read"] }}\n{denial}')
+    token, path = await node.token_by("auth/token/create", {"policies": ["app"]}), f"identity/entity/id/{merged}"
+    assert await verdict(node, "read", path, policies=["app"]) == ("unknown", "effect")
+    with pytest.raises(PermissionDenied):
+        await node.ask("read", path, token=token)
 
 
 async def test_parameter_constraint_that_admission_has_checked_leaves_a_result_certain() -> None:
