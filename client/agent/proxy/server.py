@@ -33,6 +33,9 @@ from holdfast.client.system.sockets import unix_family
 
 log = logging.getLogger("holdfast.agent")
 
+_CLOSE_ALERT_S = 2.0
+"""The time to send TLS's close alert, and to wait for the client's."""
+
 CONNECTIONS_MAX = 512
 """The maximum number of connections per listener. Further connections are closed."""
 
@@ -267,7 +270,8 @@ class _Handler(BaseHTTPRequestHandler):
             return
         try:
             self.wfile.flush()  # a stream such as sys/monitor may be silent for long
-            with DisconnectWatch(self.connection, response.interrupt) as watch:
+            framing = self._closing_as_framing() if length is None and not chunked else contextlib.nullcontext()
+            with framing, DisconnectWatch(self.connection, response.interrupt) as watch:
                 for piece in response.body:
                     self.wfile.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
                     self.wfile.flush()
@@ -276,8 +280,17 @@ class _Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b"0\r\n\r\n")
         except Unreachable:
             self.close_connection = True  # the missing bytes or final chunk signal the failure
-            if length is None and not chunked:  # an orderly close would mark the body as complete, so send a reset
-                self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+
+    @contextlib.contextmanager
+    def _closing_as_framing(self) -> Iterator[None]:
+        """Send a body whose end only the close marks. Any early close, also by the process's exit, is a reset."""
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        yield
+        self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 0, 0))
+        if isinstance(self.connection, ssl.SSLSocket):
+            self.connection.settimeout(_CLOSE_ALERT_S)
+            with contextlib.suppress(OSError):
+                self.connection.unwrap()
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:  # noqa: ARG002
         """Send the base class's errors as JSON."""

@@ -7,6 +7,8 @@ import queue
 import socket
 import ssl
 import stat
+import subprocess
+import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
@@ -447,6 +449,42 @@ def test_truncated_stream_is_incomplete_for_the_client(
             is_unframed = version == "1.0" and length is None
             with pytest.raises(ConnectionResetError if is_unframed else http.client.IncompleteRead):
                 response.read()
+
+
+def test_stream_without_framing_ends_with_a_tls_close_alert_if_it_is_complete(node: Node, tmp_path: Path) -> None:
+    node.responses = [ProxyResponse(200, (), iter([b"whole"]))]
+    host, _, port = node.address.rpartition(":")
+    context = ssl.create_default_context(cafile=tmp_path / "ca.pem")
+    context.options &= ~ssl.OP_IGNORE_UNEXPECTED_EOF
+    with context.wrap_socket(
+        socket.create_connection((host, int(port)), timeout=30), server_hostname=host, suppress_ragged_eofs=False
+    ) as connection:
+        connection.sendall(b"GET /v1/sys/storage/raft/snapshot HTTP/1.0\r\n\r\n")
+        assert b"".join(iter(lambda: connection.recv(4096), b"")).endswith(b"\r\n\r\nwhole")
+
+
+def test_stream_without_framing_is_reset_if_the_process_exits() -> None:
+    port = free_ports(1)[0]
+    program = f"""if True:
+        import os, threading
+        from holdfast.client.agent.proxy.messages import ProxyResponse
+        from holdfast.client.agent.proxy.server import Listener
+        from holdfast.client.agent.proxy.settings import ListenerSettings
+
+        def pieces():
+            yield b"start"
+            os._exit(0)
+
+        Listener(ListenerSettings(host="127.0.0.1", port={port}), lambda *_: ProxyResponse(200, (), pieces()))
+        print(flush=True)
+        threading.Event().wait(30)
+    """
+    with subprocess.Popen([sys.executable, "-c", program], stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        with socket.create_connection(("127.0.0.1", port), timeout=30) as connection:
+            connection.sendall(b"GET /v1/sys/storage/raft/snapshot HTTP/1.0\r\n\r\n")
+            with pytest.raises(ConnectionResetError):
+                b"".join(iter(lambda: connection.recv(4096), b""))
 
 
 def test_failover_preserves_write_request_id(tmp_path: Path, node: Node, authority: Authority) -> None:
