@@ -9,8 +9,9 @@ from typing import Any
 
 from holdfast.core.dry_run.admission import CallsExternal, DryRunAdmission, DryRunPolicy, Trial
 from holdfast.core.dry_run.callers import find_callers, with_alias_metadata
-from holdfast.core.dry_run.handler_effects import find_restriction, handler_effects
+from holdfast.core.dry_run.handler_effects import TOO_MANY, find_restriction, handler_effects
 from holdfast.core.dry_run.messages import HEAD_OPERATION, Outcome, Result, has_unknown
+from holdfast.core.dry_run.stored_identities import with_stored_identity
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.table import mount_table
@@ -168,12 +169,14 @@ class Decider:
         token, (access, own) = admitted.token, trial.decisions[0]
         subject = None if token.identity is None else token.identity.subject
         acl = await self._policies.acl(txn, token.scope, token.policies, subject)
-        prefix = admitted.target.namespace_path.scope.path.removeprefix(token.scope.path)
+        scope = admitted.target.namespace_path.scope
+        route = await with_stored_identity(txn, scope, admitted.route)
+        prefix = scope.path.removeprefix(token.scope.path)
         decide = partial(self._policies.decide, txn, token)
-        if found := await find_restriction(decide, acl.merged_rules(), admitted.route, access, own, prefix):
+        if found := await find_restriction(decide, acl.merged_rules(), route, access, own, prefix):
             effect, decision = found
             result.outcome, result.cause = Outcome.UNKNOWN, "effect"
-            result.detail = describe_denial(effect, "a rule may deny it")
+            result.detail = describe_denial(effect, TOO_MANY if decision.detail == TOO_MANY else "a rule may deny it")
             _name_rule(decision, result)
 
     async def _explain_denial(self, txn: Transaction, trial: Trial, error: HoldfastError, result: Result) -> None:

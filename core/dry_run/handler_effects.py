@@ -23,6 +23,8 @@ from holdfast.core.policy.rules import Capability
 EXAMPLES_MAX = 128
 """The maximum number of objects that are decided for one request. The rule of a further one is assumed to deny it."""
 
+TOO_MANY = "too many rules may deny it to check each"
+
 _CAPTURE = re.compile(r"\{(\w+)(\.\.\.)?\}")
 _ANY = "\uffff"
 """Stands for a name that no rule spells out. It is not a valid character."""
@@ -57,7 +59,7 @@ async def find_restriction(
     for declared in handler_effects(route):
         for effect, source in _examples(declared, route, rules, own, prefix):
             if (count := count + 1) > EXAMPLES_MAX:
-                return effect, Decision(Reason.DENIED, deciding=source)
+                return effect, Decision(Reason.DENIED, detail=TOO_MANY, deciding=source)
             query = msgspec.structs.replace(
                 access, path=prefix + effect.full_path(route.mount_path), operation=effect.operation
             )
@@ -83,6 +85,11 @@ def _may_restrict(rule: MergedRules, operation: Operation) -> bool:
     return rule.conditional or Capability.DENY in rule.capabilities or Capability(operation) not in rule.capabilities
 
 
+def _reaches_into(pattern: str, folder: str) -> bool:
+    """Return whether a pattern can match a path below a folder."""
+    return overlaps(pattern, folder) and (pattern.endswith("*") or pattern.count("/") >= folder.count("/"))
+
+
 def _examples(
     declared: RouteEffect, route: Route, rules: Mapping[str, MergedRules], own: Decision, prefix: str
 ) -> Iterator[tuple[EffectRequest, MergedRules | None]]:
@@ -103,7 +110,9 @@ def _examples(
     defaults = {one[1]: _ANY for one in unknown}
     folder = prefix + restate(defaults | {name: "\0"}).full_path(route.mount_path).partition("\0")[0]
     start, own_pattern = folder.count("/"), own.deciding and own.deciding.pattern
-    tails = {pattern: pattern.split("/")[start:] or ["*"] for pattern in rules if overlaps(pattern, folder)}
+    if via.check is Check.NOT_EXCLUDED and not (own_pattern and _reaches_into(own_pattern, folder)):
+        return  # only an exception to the request's own rule would apply
+    tails = {pattern: pattern.split("/")[start:] or ["*"] for pattern in rules if _reaches_into(pattern, folder)}
     # A more specific rule may override a final "*" at some depths only. That changes at its own depth and the next.
     depths = sorted({len(tail) + more for tail in tails.values() for more in (0, 1)})
     for pattern, tail in tails.items():

@@ -19,8 +19,7 @@ def _by_id_and_name(kind: str, verb: str, operation: str, *others: str) -> Seque
     others: the routes whose parameters name the object.
     """
     routes = [f"{operation} {kind}/id/{{id}}", f"{operation} {kind}/name/{{name...}}"]
-    # The stored name may have another letter case than the path, and an ID may be that of a merged entity.
-    also = [Via(route, in_handler=True, any_name=True) for route in (*routes, *others)]
+    also = [Via(route, in_handler=True) for route in (*routes, *others)]
     return [Effect(f"{kind}.{verb}", route, also) for route in routes]
 
 

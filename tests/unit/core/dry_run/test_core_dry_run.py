@@ -160,14 +160,22 @@ async def test_remount_is_unknown_only_if_a_rule_may_deny_it(rules: dict[str, st
         await node.ask("update", "sys/remount", data, token=token)
 
 
-@pytest.mark.parametrize(("capability", "expected"), [("update", "allowed"), ("read", "unknown")])
+@pytest.mark.parametrize(
+    ("path", "folder", "capability", "expected"),
+    [
+        ("sys/leases/renew", "sys/leases/renew", "update", "allowed"),
+        ("sys/leases/renew", "sys/leases/renew", "read", "allowed"),
+        ("sys/remount", "sys/mounts", "read", "unknown"),
+    ],
+)
 async def test_number_of_decisions_for_a_question_is_limited_whatever_the_size_of_the_policy(
-    monkeypatch: pytest.MonkeyPatch, capability: str, expected: str
+    monkeypatch: pytest.MonkeyPatch, path: str, folder: str, capability: str, expected: str
 ) -> None:
-    node, path, decide_path = await imported(), "sys/leases/renew", Acl.decide
-    rules = {f"{path}/team{number}/*": capability for number in range(4 * EXAMPLES_MAX)}
-    rules |= {path: "update", path + "/deep" * 100: "update"}
-    await put_policy(node, "\n".join(f'path "{one}" {{ capabilities = ["{rules[one]}"] }}' for one in rules))
+    node, decide_path = await imported(), Acl.decide
+    rules = {f"{folder}/team{number}/*": capability for number in range(4 * EXAMPLES_MAX)}
+    rules[folder + "/deep" * 100] = "update"
+    blocks = [f'path "{pattern}" {{ capabilities = ["{one}"] }}' for pattern, one in rules.items()]
+    await put_policy(node, "\n".join([f'path "{path}" {{ capabilities = ["update", "sudo"] }}', *blocks]))
     by_iteration = [0]
 
     def count(acl: Acl, access: Any) -> Any:
@@ -177,11 +185,27 @@ async def test_number_of_decisions_for_a_question_is_limited_whatever_the_size_o
         return decide_path(acl, access)
 
     monkeypatch.setattr(Acl, "decide", count)
-    question = {"operation": "update", "path": path, "policies": ["app"], "data": {"lease_id": UNKNOWN}}
+    data = dict.fromkeys(("from", "to") if path == "sys/remount" else ("lease_id",), UNKNOWN)
+    question = {"operation": "update", "path": path, "policies": ["app"], "data": data}
     response = await node.ask("update", REQUESTS, {"requests": [question] * 5})
     assert [result["outcome"] for result in response["results"]] == [expected] * 5
+    assert expected == "allowed" or "too many rules" in response["results"][0]["detail"]
     assert sum(by_iteration) < (EXAMPLES_MAX if expected == "allowed" else 6 * EXAMPLES_MAX)
     assert max(by_iteration) < 2 * EXAMPLES_MAX
+
+
+@pytest.mark.parametrize("kind", ["entity", "group"])
+@pytest.mark.parametrize(("operation", "data"), [("read", {}), ("update", {"policies": [UNKNOWN]}), ("delete", {})])
+async def test_rule_on_one_name_leaves_the_results_for_other_names_certain(
+    kind: str, operation: str, data: dict[str, Any]
+) -> None:
+    node, folder = await imported(), f"identity/{kind}/name"
+    for name in ("Admin", "app"):
+        await node.ask("update", f"{folder}/{name}")
+    denial = f'path "{folder}/Admin" {{ capabilities = ["deny"] }}'
+    await put_policy(node, f'path "*" {{ capabilities = ["create", "read", "update", "delete"] }}\n{denial}')
+    for name, expected in {"Admin": "denied", "admin": "unknown", "APP": "allowed", "new": "allowed"}.items():
+        assert (await verdict(node, operation, f"{folder}/{name}", policies=["app"], data=data))[0] == expected, name
 
 
 async def test_entity_under_a_merged_id_is_unknown_if_a_rule_denies_another_id() -> None:
