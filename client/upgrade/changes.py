@@ -43,6 +43,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("disabling a mount", _CLIENTS),
         Change("moving a mount", _CLIENTS),
         Change("revocation by prefix", _CLIENTS),
+        Change("sys/renew, sys/revoke", "your policies for single leases"),
         Change(
             "Redis and Valkey",
             checks.redis_connections,
