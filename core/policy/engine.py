@@ -22,6 +22,7 @@ from holdfast.core.mounts.router import MatchedPath, Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table, mount_table_in
 from holdfast.core.mounts.vault_rights import needs_create
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -63,6 +64,8 @@ from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchToken
 from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
+
+_Match = Callable[[str, Operation], MatchedPath | None]
 
 PATHS_MAX = 256
 """The maximum number of paths in one capabilities request."""
@@ -325,17 +328,13 @@ class _CapabilityQueries:
             acl = await self._acl(view, holder)
             below = ctx.scope.path.removeprefix(holder.scope.path)
 
-            match = partial(self._match, await mount_table(_tree(view), ctx.scope), ctx.scope)
-
             def capabilities() -> dict[str, frozenset[Capability]]:
                 return {path: acl.capabilities(below + path.removeprefix("/")) for path in paths}
 
-            async def decide(access: AccessRequest) -> Decision:
-                return await self._policies.ask(acl, acl.decide, replace(access, path=below + access.path))
-
             result = {}
             async for path, listed in paced((await self._policies.ask(acl, capabilities, times=len(paths))).items()):
-                void = await void_capabilities(decide, match, path.removeprefix("/"), below)
+                child, inner, match = await self._locate(view, ctx.scope, path.removeprefix("/"))
+                void = await void_capabilities(partial(self._decide, acl, below + child), match, inner, below + child)
                 result[path] = sorted(listed - void or {Capability.DENY})
         data: dict[str, Any] = {**result}
         if len(paths) == 1:
@@ -348,7 +347,6 @@ class _CapabilityQueries:
         operation = Operation(ctx.data["operation"] or "read")
         path = ctx.data["path"].removeprefix("/")
         split(path, operation)
-        table = await mount_table(_tree(view), ctx.scope)
         path, notes = await resolve_api_path(_tree(view), ctx.scope, path, operation)
         names = ctx.data["policies"]
         holder = None if names else await _holder_by_accessor(ctx, view)
@@ -360,8 +358,9 @@ class _CapabilityQueries:
             summary["policy_sources"] = _sources(holder)
         if ROOT_POLICY in summary["policies"]:
             return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
+        child, inner, match = await self._locate(view, ctx.scope, path)
         access = AccessRequest(
-            path.removesuffix("/") + "/" if operation is Operation.LIST else path,  # as for a real request
+            inner.removesuffix("/") + "/" if operation is Operation.LIST else inner,  # as for a real request
             operation,
             ctx.data["parameters"] or {},
             wrap_s=ctx.data["wrap_ttl"],
@@ -376,17 +375,16 @@ class _CapabilityQueries:
             acl = await self._policies.acl(_tree(view), ctx.scope, names)
         else:
             acl = await self._acl(view, holder)
-        match = partial(self._match, table, ctx.scope)
-        outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, access, vault_mode=acl.vault_mode)
+        outcome = await evaluate(partial(self._decide, acl, child), match, access, child, vault_mode=acl.vault_mode)
         if not (outcome.decision.allowed or acl.vault_mode):
             in_vault_mode = await self._acl_in_vault_mode(view, ctx.scope, summary["policies"], holder)
-            if note := await self._explain_vault_mode(in_vault_mode, match, access):
+            if note := await self._explain_vault_mode(in_vault_mode, match, access, child):
                 summary["notes"] = [*notes, f"{note}: see `holdfast operator vault-mode`"]
                 summary["allowed_in_vault_mode"] = True
         return Response(
             data=summary
             | _explain(outcome.decision, acl)
-            | {"deciding_path": outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
+            | {"deciding_path": child + outcome.path, "effects_not_evaluated": list(outcome.not_evaluated)}
         )
 
     async def _acl_in_vault_mode(
@@ -398,13 +396,11 @@ class _CapabilityQueries:
             return acl
         return await self._policies.render(acl, partial(acl.fill, holder.identity.subject))
 
-    async def _explain_vault_mode(
-        self, acl: Acl, match: Callable[[str, Operation], MatchedPath | None], access: AccessRequest
-    ) -> str:
+    async def _explain_vault_mode(self, acl: Acl, match: _Match, access: AccessRequest, child: str) -> str:
         """Return a note if Vault mode would allow a request that is denied without it, and otherwise ""."""
 
         async def allows(query: AccessRequest) -> bool:
-            outcome = await evaluate(partial(self._policies.ask, acl, acl.decide), match, query, vault_mode=True)
+            outcome = await evaluate(partial(self._decide, acl, child), match, query, child, vault_mode=True)
             return outcome.decision.allowed
 
         note = "Vault mode is off, and would allow this request"
@@ -420,6 +416,15 @@ class _CapabilityQueries:
         ):
             return f"{note} if the object does not exist yet"
         return ""
+
+    async def _locate(self, view: StorageView, scope: Scope, path: str) -> tuple[str, str, _Match]:
+        """Split a path into the descendant namespaces that it begins with and the rest, and return their routes."""
+        place = (await stored_namespaces(_tree(view))).locate(scope.path, path)
+        match = partial(self._match, await mount_table(_tree(view), place.scope), place.scope)
+        return place.scope.path.removeprefix(scope.path), place.path, match
+
+    async def _decide(self, acl: Acl, prefix: str, access: AccessRequest) -> Decision:
+        return await self._policies.ask(acl, acl.decide, replace(access, path=prefix + access.path))
 
     def _match(self, table: MountTable, scope: Scope, path: str, operation: Operation) -> MatchedPath | None:
         """Return the route of a path, or None if this namespace has no such route."""

@@ -121,6 +121,30 @@ async def test_denial_applies_to_every_equivalent_route_and_narrow_grant_suffice
         assert await is_denied(node, own + rule(case.canonical, DENY), *request) is is_restricted, case
 
 
+async def test_explanation_of_a_path_in_a_child_namespace_equals_that_in_the_callers_own() -> None:
+    plugins = [plugin for plugin in load(()) if plugin.type in ("approle", "transit")]
+    node = await CoreNode(
+        engines=[plugin.engine for plugin in plugins if plugin.kind == "secret"],
+        methods=[plugin.engine for plugin in plugins if plugin.kind == "auth"],
+    ).bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    for child, path in itertools.product(("", "team/"), ("sys/auth/approle", "sys/mounts/transit")):
+        await node.ask("update", child + path)
+    mounts = [mount for mount in await declared.mounted(node, "") if mount.path != "secret/"]
+    shared = ("sys/re", "sys/leases/", "identity/", "auth/approle/", "transit/")
+    cases = [case for case in _cases(mounts) if case.path.startswith(shared)]
+    assert len(cases) > 30
+    for case in cases:
+        answers = []
+        for child in ("", "team/"):
+            token = await token_with(node, rule(f"{child}*") + rule(child + case.canonical, DENY))
+            why = await why_denied(node, case.operation, child + case.path, case.data)
+            listed = await node.ask("update", "sys/capabilities", {"token": token, "paths": [child + case.path]})
+            deciding = why["deciding_path"].removeprefix(child)
+            answers.append((why["allowed"], deciding, why["effects_not_evaluated"], listed["capabilities"]))
+        assert answers[0] == answers[1], case
+
+
 async def _node() -> CoreNode:
     methods = [plugin.engine for plugin in load(()) if plugin.type in ("approle", "userpass")]
     node = await CoreNode(engines=[PkiEngine()], methods=methods).bootstrap()

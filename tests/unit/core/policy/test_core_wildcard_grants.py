@@ -98,11 +98,10 @@ async def test_requests_and_queries_agree_on_every_extension_route(namespace: st
     async def check(case: Case, rules: list[str], *, is_allowed: bool) -> None:
         token = await token_with(node, *rules)
         query = {"token": token, "paths": [prefix + case.path + "/" * (case.operation == "list")]}
-        if not namespace:
-            listed = (await node.ask("update", "sys/capabilities", query))["capabilities"]
-            assert (case.operation in listed) is is_allowed, case
-            query = {"policies": ["app"], "operation": case.operation, "path": case.path}
-            assert (await node.ask("update", "sys/why-denied", query))["allowed"] is is_allowed, case
+        listed = (await node.ask("update", "sys/capabilities", query))["capabilities"]
+        assert (case.operation in listed) is is_allowed, case
+        query = {"policies": ["app"], "operation": case.operation, "path": prefix + case.path}
+        assert (await node.ask("update", "sys/why-denied", query))["allowed"] is is_allowed, case
         is_refused = await is_denied(node, token, case.operation, case.path, case.data, namespace=namespace)
         assert is_refused is not is_allowed, case
         await node.ask("update", "transit/keys/obj", namespace=namespace)  # in case the request deleted it
