@@ -35,7 +35,9 @@ class Shape(NamedTuple):
     tail: bytes = b""
 
     def build(self, size: int) -> bytes:
-        count = max(1, size // len(self.unit + self.closing))
+        """Return an input of about this size. All sizes have the same parity, since quotes and escapes pair up."""
+        small, count = (max(1, one // len(self.unit + self.closing)) for one in (SMALL_BYTES, size))
+        count += (count - small) % 2
         return self.head + self.unit * count + self.middle + self.closing * count + self.tail
 
 
