@@ -1,9 +1,8 @@
-"""`auth/token/create`: derives a new token's properties from the request, the role and the parent, as Vault does."""
+"""`auth/token/create`: creates a token with the properties that `grants.py` derives."""
 
 from __future__ import annotations
 
 import dataclasses
-import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
@@ -28,17 +27,16 @@ from holdfast.core.plugin import (
     TokenType,
 )
 from holdfast.core.plugin.forms import Metadata, Policies
-from holdfast.core.plugin.helpers.token_params import type_of
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.tokens import global_store, roles, store, token_scope
 from holdfast.core.tokens.batch import BatchTokens
-from holdfast.core.tokens.entries import DEFAULT_TTL_S, ROOT_POLICY, TokenEntry, smaller
+from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry
+from holdfast.core.tokens.grants import Grant, GrantRules, VaultGrantRules
 from holdfast.core.tokens.roles import TokenRole
 from holdfast.core.tokens.store import TOKEN_CHARS_MAX, AuthenticatedToken
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
-    HoldfastError,
     InvalidArgument,
     NotFound,
     PermissionDenied,
@@ -77,10 +75,18 @@ CREATE_FIELDS: Mapping[str, Field] = {
 }
 
 
-async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTokens, orphan: bool = False) -> Response:
+async def create_token(
+    ctx: HandlerContext,
+    tree: StorageView,
+    *,
+    batch: BatchTokens,
+    orphan: bool = False,
+    rules: type[GrantRules] | None = None,
+) -> Response:
     """Create a child of the calling token in the request's namespace.
 
     A token created from a parent namespace is an orphan and has only the policies that were requested.
+    rules: by default, those of the cluster's mode.
     """
     if isinstance(ctx.caller.token, TokenEntry) and ctx.caller.token.type == TokenType.BATCH:
         raise FailedPrecondition("a batch token cannot create tokens: use a service token")
@@ -99,16 +105,18 @@ async def create_token(ctx: HandlerContext, tree: StorageView, *, batch: BatchTo
         if not ctx.caller.sudo:
             raise PermissionDenied("creating a token in another namespace requires the sudo capability on this path")
         stripped = msgspec.structs.replace(parent.entry, policies=(), entity_id="")  # entities belong to one namespace
-        orphan, parent = True, dataclasses.replace(parent, entry=stripped)
+        parent = dataclasses.replace(parent, entry=stripped)
     assert isinstance(tree, Transaction)
     ctx = await with_token_tuning(ctx, tree.view(ctx.scope.shared()))
-    entry, warnings = _entry(ctx, parent, role, name, orphan=orphan)
+    rules = rules or (VaultGrantRules if ctx.vault_mode else GrantRules)
+    grant = rules(ctx, parent.entry, role).derive(orphan=orphan)
+    entry = _entry(ctx, parent, role, grant)
     if not entry.orphan and await store.depth(view, entry) >= store.DEPTH_MAX:
         raise FailedPrecondition(
             f"the token would exceed the limit of {store.DEPTH_MAX} ancestors: create an orphan, or use a"
             " token higher in the hierarchy"
         )
-    warnings += await _missing_policy_warnings(ctx, tree, entry.policies)
+    warnings = grant.warnings + await _missing_policy_warnings(ctx, tree, entry.policies)
     if ctx.data["entity_alias"]:
         entry = msgspec.structs.replace(entry, entity_id=await _entity_of_alias(ctx, tree, role))
     identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
@@ -142,11 +150,6 @@ async def _entity_of_alias(ctx: HandlerContext, tree: Transaction, role: TokenRo
     identity = tree.view(identity_prefix(ctx.scope))
     login = await with_stored_spelling(identity, accessor, Login(alias=name, case_insensitive=True))
     return await entity_of_login(identity, accessor, login.alias, {}, ctx.now, ctx.random_bytes)
-
-
-def _denial(ctx: HandlerContext, phrase: str, message: str) -> HoldfastError:
-    """Return the error for a token that the caller may not create. Vault reports its phrase with status 400."""
-    return InvalidArgument(f"{phrase}: {message}") if ctx.like_vault else PermissionDenied(message)
 
 
 async def _missing_policy_warnings(ctx: HandlerContext, tree: StorageView, policies: Sequence[str]) -> tuple[str, ...]:
@@ -189,132 +192,28 @@ def auth_of(entry: TokenEntry, now: datetime, token: str, identity_policies: Seq
     }
 
 
-def _entry(
-    ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None, role_name: str, *, orphan: bool
-) -> tuple[TokenEntry, tuple[str, ...]]:
-    data = ctx.data
-    if data["no_parent"]:
-        if not ctx.caller.sudo:
-            phrase = "root or sudo privileges required to create orphan token"
-            raise _denial(ctx, phrase, "no_parent requires the sudo capability on this path")
-        orphan = True
-    period_s = data["period"]
-    if period_s and not ctx.caller.sudo:
-        phrase = "root or sudo privileges required to create periodic token"
-        raise _denial(ctx, phrase, "period requires the sudo capability on this path")
-    explicit_s = data["explicit_max_ttl"]
-    uses = data["num_uses"]
-    renewable = data["renewable"]
-    bound: tuple[str, ...] = parent.entry.bound_cidrs
-    if role is not None:
-        orphan = orphan or role.orphan
-        renewable = renewable and role.renewable
-        period_s = role.token_period or period_s
-        explicit_s = smaller(explicit_s, role.token_explicit_max_ttl)
-        uses = smaller(uses, role.token_num_uses)
-        bound = role.token_bound_cidrs or bound
-    policies = _policies(ctx, parent, role)
-    requested_s = data["ttl"] or data["lease"]
-    ttl_s, warnings = _ttl(ctx, requested_s, period_s, explicit_s, root=ROOT_POLICY in policies)
-    if ROOT_POLICY in policies and parent.entry.ttl_s and not ttl_s:
-        raise InvalidArgument("an expiring token cannot create a non-expiring root token: specify a ttl", field="ttl")
-    type_ = _type(ctx, role)
-    if type_ is TokenType.BATCH:
-        _check_batch({"num_uses": uses, "period": period_s, "explicit_max_ttl": explicit_s}, policies)
-        renewable = False
-    entry = TokenEntry(
-        accessor="" if type_ is TokenType.BATCH else store.new_accessor(ctx.random_bytes),
-        type=type_.value,
-        policies=policies,
+def _entry(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None, grant: Grant) -> TokenEntry:
+    is_batch = grant.type is TokenType.BATCH
+    orphan = grant.orphan or ctx.caller.scope != ctx.scope
+    renewable = ctx.data["renewable"] and (role is None or role.renewable)
+    return TokenEntry(
+        accessor="" if is_batch else store.new_accessor(ctx.random_bytes),
+        type=grant.type.value,
+        policies=grant.policies,
         created=ctx.now,
-        ttl_s=ttl_s,
-        creation_ttl_s=ttl_s,
-        explicit_max_ttl_s=explicit_s,
-        period_s=period_s,
-        num_uses=uses,
+        ttl_s=grant.ttl_s,
+        creation_ttl_s=grant.ttl_s,
+        explicit_max_ttl_s=grant.explicit_max_ttl_s,
+        period_s=grant.period_s,
+        num_uses=grant.num_uses,
         parent="" if orphan else parent.hash,
         orphan=orphan,
-        renewable=renewable and ttl_s > 0,
-        bound_cidrs=bound,
-        role=role_name,
+        renewable=renewable and not is_batch and grant.ttl_s > 0,
+        bound_cidrs=grant.bound_cidrs,
+        role=ctx.fields.get("role", ""),
         entity_id="" if orphan else parent.entry.entity_id,  # as in Vault, an orphan has no entity
-        display_name=_display_name(data["display_name"]),
-        metadata=data["meta"] or {},
+        display_name=grant.display_name,
+        metadata=ctx.data["meta"] or {},
         path=f"auth/token/{ctx.path}" + (f"/{role.path_suffix}" if role is not None and role.path_suffix else ""),
         max_ttl_s=ctx.longest_ttl_s,
     )
-    return entry, warnings
-
-
-def _type(ctx: HandlerContext, role: TokenRole | None) -> TokenType:
-    """Return the token type: the role's forced type, else the requested type, else the role's default."""
-    asked = TokenType(value) if (value := ctx.data["type"]) else None
-    forced, preferred = type_of(role.token_type if role is not None else "")
-    if forced and asked is not None and asked is not preferred:
-        raise PermissionDenied(f"the token role allows only {preferred} tokens")
-    return asked or preferred
-
-
-def _check_batch(bounds: Mapping[str, int], policies: tuple[str, ...]) -> None:
-    for name, value in bounds.items():
-        if value:
-            raise InvalidArgument(f"a batch token cannot have {name}, because it is not stored", field=name)
-    if ROOT_POLICY in policies:
-        raise InvalidArgument("a batch token cannot have the root policy", field="policies")
-
-
-def _policies(ctx: HandlerContext, parent: AuthenticatedToken, role: TokenRole | None) -> tuple[str, ...]:
-    """Return the new token's policies, following handleCreateCommon in Vault's token_store.go.
-
-    A role applies only if it lists allowed or disallowed policies. Otherwise the policies must be a subset of the
-    parent's, unless the caller has sudo.
-    """
-    asked, held = set(ctx.data["policies"]), set(parent.entry.policies)
-    if role is not None and role.decides:
-        default = not role.forbids(DEFAULT_POLICY)
-        chosen = asked or set(role.allowed_policies) or (set() if role.restricts else held)
-        if not all(role.allows(policy) or policy == DEFAULT_POLICY for policy in chosen):
-            phrase = "token policies must be subset of the role's allowed policies"
-            raise _denial(ctx, phrase, "the token role does not allow one of the requested policies")
-        if not default:
-            chosen = chosen - {DEFAULT_POLICY}
-    else:
-        if not ctx.caller.sudo and not asked <= held:
-            raise _denial(
-                ctx,
-                "child policies must be subset of parent",
-                "the policies must be a subset of the calling token's, unless it has the sudo capability on this path",
-            )
-        chosen = asked or held
-        default = bool(asked) and (ctx.caller.sudo or DEFAULT_POLICY in held)
-    if ctx.data["no_default_policy"] or (role is not None and role.token_no_default_policy):
-        default = False
-        chosen = chosen - ({DEFAULT_POLICY} - asked)
-    if ROOT_POLICY in chosen:
-        if not ctx.scope.is_root:
-            raise PermissionDenied("tokens with the root policy can be created in the root namespace only")
-        if ROOT_POLICY not in parent.entry.policies:
-            phrase = "root tokens may not be created without parent token being root"
-            raise _denial(ctx, phrase, "only a token with the root policy can create a token with the root policy")
-        return (ROOT_POLICY,)
-    return tuple(sorted(chosen | ({DEFAULT_POLICY} if default else set())))
-
-
-def _ttl(
-    ctx: HandlerContext, requested_s: int, period_s: int, explicit_s: int, *, root: bool
-) -> tuple[int, tuple[str, ...]]:
-    """Return the initial TTL and any warning about capping it."""
-    if root and not requested_s and not period_s and not explicit_s:
-        return 0, ()
-    target_s = period_s or requested_s or ctx.default_ttl_s or DEFAULT_TTL_S
-    bounds = [explicit_s] if explicit_s else []
-    if not period_s:
-        bounds.append(ctx.longest_ttl_s)
-    max_s = min(bounds, default=target_s)
-    if requested_s and not period_s and requested_s > max_s:
-        return max_s, (f"the ttl was capped at the maximum of {max_s} s",)
-    return min(target_s, max_s), ()
-
-
-def _display_name(value: str) -> str:
-    return "token" + ("-" + re.sub(r"[^a-zA-Z0-9_.-]", "-", value) if value else "")

@@ -391,6 +391,8 @@ def _apply_renewal(
 ) -> Response:
     increment_s = ctx.data["increment"]
     renewed = token.entry.renewed_at(ctx.now, increment_s or (token.entry.ttl_s if ctx.like_vault else 0))
+    if ctx.like_vault:  # the maximum TTL also caps each period
+        renewed = msgspec.structs.replace(renewed, ttl_s=smaller(renewed.ttl_s, renewed.max_ttl_s))
     store.store(view, token, renewed)
     warnings: tuple[str, ...] = ()
     if increment_s > renewed.ttl_s:

@@ -1,8 +1,7 @@
 """Token roles: the settings for tokens created at `auth/token/create/<role>`, as in Vault.
 
-A role that lists allowed or disallowed policies decides its tokens' policies; otherwise they are limited to the
-creator's. The default policy is inherited, and added if the creator has it or has sudo. A renewal applies the role's
-current period and maximum, and fails if the role was deleted.
+`grants.py` applies a role to a new token. A renewal applies the role's current period and maximum, and fails if the
+role was deleted.
 """
 
 from __future__ import annotations

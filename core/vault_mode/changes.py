@@ -57,6 +57,25 @@ RIGHTS: Sequence[Change] = (
         "On Vault's API, it needs the nonce for the first ten minutes.",
     ),
     Change(
+        "CIDRs of created tokens",
+        "A token inherits its creator's, unless its token role has some.",
+        "An orphan or a token from a role inherits none.",
+    ),
+    Change(
+        "token roles",
+        "`no_parent` creates an orphan, and the role's period overrides the request's. Another type than the role's"
+        " is rejected, as is a batch token if the role has a period, an explicit maximum TTL or a use limit.",
+        "`no_parent` is ignored, the shorter period sets the first TTL, and the role's type overrides the request's."
+        " A batch token is created without those limits, unless the role has `token_type=service`.",
+    ),
+    Change(
+        "default policy of created tokens",
+        "`no_default_policy` and a role's `token_no_default_policy` remove it unless the request names it, and a role"
+        " that disallows it omits it.",
+        "The first always removes it, and the second only stops a role with policy lists from adding it. A role that"
+        " does not add it rejects it unless its lists allow it.",
+    ),
+    Change(
         "token renewal",
         "It fails if the role's policies have changed, and applies the role's new CIDRs and explicit maximum TTL.",
         "The token keeps all three; for AppRole, JWT, OIDC, Kubernetes, AWS and Azure, other policies do not stop it.",
@@ -125,6 +144,12 @@ DATA: Sequence[Change] = (
         "default TTL",
         "Without a `default_lease_ttl`, a mount's `max_lease_ttl` also lengthens leases and SSH certificates.",
         "The default stays the system's `max_lease_ttl`.",
+    ),
+    Change(
+        "created tokens",
+        "A period may exceed the maximum TTL, a root token with only `explicit_max_ttl` gets the default TTL, and a"
+        " display name keeps `_` and `.`.",
+        "On Vault's API the maximum caps each period. The root token lives until that limit, and both become `-`.",
     ),
     Change(
         "renewal without an increment",

@@ -73,8 +73,19 @@ MUTANTS = (
     Mutant(
         "permissions_a_token_gives_more_than_it_has",
         "whoever may make tokens may do everything",
-        Edit("core/tokens/creation.py", "_policies", "asked <= held", "asked"),
+        Edit("core/tokens/grants.py", "GrantRules._policies_from_parent", "requested <= held", "requested"),
         _life("test_child_policies_are_subset_of_parent"),
+    ),
+    Mutant(
+        "permissions_role_token_inherits_cidrs",
+        "in Vault mode, the tokens that a scheduler creates for its jobs work only at the scheduler's address",
+        Edit(
+            "core/tokens/grants.py",
+            "VaultGrantRules._bound_cidrs",
+            "self._role.token_bound_cidrs if self._has_role or orphan else self._parent.bound_cidrs",
+            "self._role.token_bound_cidrs or self._parent.bound_cidrs",
+        ),
+        ("tests/unit/core/tokens/test_core_token_grants.py::test_created_token_follows_the_mode",),
     ),
     Mutant(
         "permissions_logins_outlive_their_method",
