@@ -15,7 +15,7 @@ from http import HTTPStatus
 
 import msgspec
 
-from holdfast.core.leases import expiration, importing, prefixes, revocation_jobs, store
+from holdfast.core.leases import expiration, importing, prefixes, resolution, revocation_jobs, store
 from holdfast.core.leases.after_rollback import AfterRollback
 from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_effects
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
@@ -67,7 +67,7 @@ miss its heartbeats.
 
 _CAPTURES = {"lease": "ID of the lease.", "prefix": "Path prefix of the lease IDs."}
 
-_ID: Mapping[str, Field] = {"lease_id": Text(help="ID of the lease.", bytes_max=4096)}
+_ID: Mapping[str, Field] = {"lease_id": resolution.LeaseId(help="ID of the lease.", bytes_max=4096)}
 _SYNC: Mapping[str, Field] = {
     "sync": Boolean(
         help="Wait until the revocation is complete instead of queuing it. The default is true over HTTP, as in Vault,"
@@ -183,7 +183,7 @@ class LeasesEngine:
 
     async def _renew(self, ctx: HandlerContext, tree: StorageView) -> Response:
         txn, view = _txn_and_view(tree)
-        entry = await _require(ctx, view)
+        entry = await _require(ctx, txn)
         if entry.state is not LeaseState.HELD:
             raise FailedPrecondition("the lease is being revoked: request a new secret")
         if entry.unconfirmed_until is not None:
@@ -218,8 +218,8 @@ class LeasesEngine:
         )
 
     async def _revoke(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _txn_and_view(tree)
-        entry = await _find(ctx, view)
+        txn, _ = _txn_and_view(tree)
+        entry = await _find(ctx, txn)
         if entry is None:  # as in Vault, revoking a missing lease succeeds
             return Response()
         if _is_synchronous(ctx):
@@ -252,9 +252,10 @@ class LeasesEngine:
         searched_max = math.inf if ctx.data["sync"] else prefixes.SEARCHED_MAX  # the deadline still applies
         ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if _is_synchronous(ctx) else 0, searched_max)
         if ids is not None:
-            return await self._revoke_now(txn, ids, ctx) if ids else count_response(0)
+            return await self._revoke_now(txn, ids, ctx) if ids else await _nothing_under_prefix(ctx, txn)
         if ctx.data["sync"]:
             raise FailedPrecondition(f"there are over {SYNC_MAX} leases under this prefix: revoke them without sync")
+        await expiration.mark(txn, [prefix], ctx.now, again=True)  # a whole ID, which the job does not cover
         await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix, mounts=mounts), ctx.random_bytes)
         return _queued(
             ctx, "the leases are being revoked in the background; sys/leases/count reports any that cannot be revoked"
@@ -268,12 +269,12 @@ class LeasesEngine:
         mounts = await prefixes.mounts_under(txn, prefix)
         ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX)
         if ids == []:
-            return count_response(0)
+            return await _nothing_under_prefix(ctx, txn)
         if ids is not None and ctx.vault_api:  # the job below removes the leases that fail here
             hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
             if not await revoke_now(hooks, txn, ids, ctx.now, timeout_s=_HTTP_SYNC_TIMEOUT_S):
                 return Response()
-        await expiration.mark(txn, (ids or [])[: expiration.PAGE], ctx.now, force=True)  # an unmount may follow at once
+        await expiration.mark(txn, (ids or [prefix])[: expiration.PAGE], ctx.now, force=True)  # an unmount may follow
         await revocation_jobs.add(view, revocation_jobs.Job(prefix=prefix, mounts=mounts, force=True), ctx.random_bytes)
         return Response(
             warnings=("the leases are removed even if revocation fails: verify that their secrets no longer work",)
@@ -306,6 +307,11 @@ class LeasesEngine:
         )
 
 
+async def _nothing_under_prefix(ctx: HandlerContext, txn: Transaction) -> Response:
+    await resolution.reject_misspelled(ctx, txn, ctx.fields["prefix"])
+    return count_response(0)
+
+
 def _is_synchronous(ctx: HandlerContext) -> bool:
     return ctx.vault_api if ctx.data["sync"] is None else bool(ctx.data["sync"])
 
@@ -325,7 +331,7 @@ def _apply_terms(entry: LeaseEntry, terms: NewLease) -> LeaseEntry:
 
 
 async def _lookup(ctx: HandlerContext, tree: StorageView) -> Response:
-    entry = await _require(ctx, _txn_and_view(tree)[1])
+    entry = await _require(ctx, _txn_and_view(tree)[0])
     return Response(
         data={
             "id": _relative_id(ctx, entry),
@@ -425,27 +431,26 @@ def _txn_and_view(tree: StorageView) -> tuple[Transaction, StorageView]:
     return tree, tree.view(LEASES_PREFIX)
 
 
-async def _find(ctx: HandlerContext, view: StorageView) -> LeaseEntry | None:
+async def _find(ctx: HandlerContext, txn: Transaction) -> LeaseEntry | None:
     """Return the lease that a request names, or None."""
-    lease_id = ctx.data["lease_id"] or ctx.fields.get("lease", "")
-    if not lease_id:
+    in_path = ctx.fields.get("lease", "").strip("/")
+    text = ctx.data["lease_id"] or in_path
+    if not text:
         raise InvalidArgument("lease_id is required", field="lease_id")
-    lease_id = lease_id.strip("/")
-    if ctx.fields.get("lease", lease_id).strip("/") != lease_id:  # policies saw only the lease in the path
+    if in_path and in_path != text.strip("/"):  # policies saw only the lease in the path
         raise InvalidArgument("lease_id differs from the lease ID in the path: send only one", field="lease_id")
-    try:
-        entry = await store.load(view, ctx.scope.path + lease_id)
-    except InvalidArgument:
-        return None  # not a valid path, so not a lease ID
-    if entry is not None:
-        for declared in ctx.effects:
-            if declared.via.in_handler:
-                await ctx.authorize(declared.effect, {"lease": lease_id})
-    return entry
+    lease_id = await resolution.find_id(txn, ctx.scope, text)
+    if lease_id is None or in_path not in ("", lease_id):
+        await resolution.reject_misspelled(ctx, txn, text)
+        return None
+    for declared in ctx.effects:
+        if declared.via.in_handler:
+            await ctx.authorize(declared.effect, {"lease": lease_id})
+    return await store.load(txn.view(LEASES_PREFIX), ctx.scope.path + lease_id)
 
 
-async def _require(ctx: HandlerContext, view: StorageView) -> LeaseEntry:
-    entry = await _find(ctx, view)
+async def _require(ctx: HandlerContext, txn: Transaction) -> LeaseEntry:
+    entry = await _find(ctx, txn)
     if entry is None:
         raise NotFound("no such lease: it has expired, was revoked or never existed")
     return entry

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Mapping
 
 from holdfast.core.leases import store, tombstones
+from holdfast.core.leases.resolution import is_stored
 from holdfast.core.leases.revocation_jobs import Walk
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import find_mount_table
@@ -43,10 +44,12 @@ async def mounts_under(txn: Transaction, prefix: str) -> dict[str, str]:
 async def find_ids(
     txn: Transaction, prefix: str, mounts: Mapping[str, str], limit: int, searched_max: float = SEARCHED_MAX
 ) -> list[str] | None:
-    """Return the IDs of the leases under a prefix; None if there are over `limit`, or too many to search."""
+    """Return the IDs of the leases at or under a prefix; None if there are over `limit`, or too many to search."""
     view = txn.view(LEASES_PREFIX)
     walk = Walk(f"entry/{prefix}" if prefix else "entry")
-    ids: list[str] = []
+    ids = [prefix] if await is_stored(txn, prefix) else []
+    if len(ids) > limit:
+        return None
     while paths := await walk.page(view, limit + 1):
         ids.extend(path.removeprefix("entry/") for path in paths)
         if len(ids) > limit:

@@ -5,7 +5,7 @@ Without the record, only the root exists. Custom metadata is stored separately (
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 
 import msgspec
@@ -90,6 +90,13 @@ class Namespaces:
     def scopes(self) -> list[Scope]:
         """Return all namespaces in path order, the root first."""
         return [ROOT, *(Scope(self.by_path[path].id, self.by_path[path].uuid, path) for path in sorted(self.by_path))]
+
+    def subtree(self, top: Scope, *, first: Scope) -> Iterator[Scope]:
+        """Yield a namespace and its descendants, beginning with `first`, which is one of them."""
+        yield first
+        for path in ("", *self.by_path):
+            if path != first.path and path.startswith(top.path) and (scope := self.scope(path)) is not None:
+                yield scope
 
     def locked(self, path: str) -> bool:
         """Return whether the namespace at a path, or one of its ancestors, is locked."""

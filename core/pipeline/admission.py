@@ -29,12 +29,13 @@ from holdfast.core.mounts.router import MatchedPath, Route, Router
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
 from holdfast.core.namespaces import NamespacePath, api_lock
-from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.allowlist import is_listed
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Target
 from holdfast.core.pipeline.contexts import Contexts, view_of
-from holdfast.core.pipeline.delegation import CallerDelegate
+from holdfast.core.pipeline.credentials import CREDENTIAL_ROUTES, locate_credential
+from holdfast.core.pipeline.delegation import CallerDelegate, count_step
 from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
 from holdfast.core.pipeline.failures import attribute_to_route
 from holdfast.core.plugin import HandlerContext
@@ -133,12 +134,17 @@ class Admission:
 
     async def locate(self, call: Call, txn: Transaction) -> Target:
         """Find the request's namespace and path. Raises PermissionDenied if a network rule denies it."""
-        request = call.request
         vault_mode = await is_vault_mode(txn)
         await call.trail.prepare(txn, vault_mode=vault_mode)
         namespaces = await stored_namespaces(txn)
-        place = call.trail.namespace_path = namespaces.locate_request(request)
-        found = await self._find(call, txn, place, request.operation, vault_mode=vault_mode)
+        place = namespaces.locate_request(call.request)
+        return await self._target_at(call, txn, namespaces, place, vault_mode=vault_mode)
+
+    async def _target_at(
+        self, call: Call, txn: Transaction, namespaces: Namespaces, place: NamespacePath, *, vault_mode: bool
+    ) -> Target:
+        call.trail.namespace_path = place
+        found = await self._find(call, txn, place, call.request.operation, vault_mode=vault_mode)
         if vault_mode:
             await call.trail.note_route(txn, found)
         is_guarded = call.kind is not CallKind.INTERNAL and await self.network.has_rules(txn, namespaces, place.scope)
@@ -260,8 +266,31 @@ class Admission:
             raise Unauthenticated(tokens.INVALID_TOKEN_MESSAGE)  # raise, so that invalid tokens are never cached
         return found
 
+    async def _follow_credential(self, target: Target, token: AuthenticatedToken) -> Target:
+        """Move a request to the namespace of the token or lease that it names, under that namespace's restrictions."""
+        call = target.call
+        txn = target.txn
+        if not isinstance(target.match, MatchedPath) or target.match.endpoint not in CREDENTIAL_ROUTES:
+            return target
+        if call.kind is CallKind.DELEGATED:  # a dry run has placeholders instead of credentials
+            return target
+        try:
+            route = self._routed(target)
+        except HoldfastError:
+            return target  # `route` reports it, if the caller is authorized
+        place = await locate_credential(txn, route, target.namespace_path, token.scope)
+        if place.scope == target.namespace_path.scope:
+            return target
+        namespaces = await stored_namespaces(txn)
+        moved = await self._target_at(call, txn, namespaces, place, vault_mode=target.vault_mode)
+        namespaces.check_open(place.scope)
+        request = msgspec.structs.replace(call.request, namespace=place.scope.path, path=place.path)
+        await count_step(self.rate_limiter, call, txn, request)
+        return moved
+
     async def route(self, target: Target, token: AuthenticatedToken) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts."""
+        target = await self._follow_credential(target, token)
         call = target.call
         txn = target.txn
         request = target.call.request

@@ -22,6 +22,17 @@ from holdfast.proto.errors import HoldfastError, InvalidArgument, PermissionDeni
 from holdfast.storage.transaction import Transaction
 
 
+async def count_step(limiter: RateLimiter | None, call: Call, txn: Transaction, step: Request, index: int = 0) -> None:
+    """Apply the rate limits that have not yet counted one of a request's objects. Raises Overloaded."""
+    if limiter is None or await limiter.idle(txn, step):
+        return
+    if call.counted_steps is None:
+        call.counted_steps = {0: {quota.bucket for quota in await limiter.quotas_of(call.request, txn)}}
+    counted: set[Hashable] = call.counted_steps.setdefault(index, set())
+    if (rejection := await limiter.admit(step, txn, counted)) is not None:
+        raise rejection.error
+
+
 class CallerDelegate:
     """Implements `Delegate` for one evaluation of a request.
 
@@ -102,15 +113,7 @@ class CallerDelegate:
         One token for each step would starve a client, which retries as soon as a single token is available. For the
         same reason, the token that the delegating request took covers its first object.
         """
-        call = self._call
-        limiter = self._limiter
-        if limiter is None or await limiter.idle(self._txn, request):
-            return
-        if call.counted_steps is None:
-            call.counted_steps = {0: {quota.bucket for quota in await limiter.quotas_of(call.request, self._txn)}}
-        counted: set[Hashable] = call.counted_steps.setdefault(self._object, set())
-        if (rejection := await limiter.admit(request, self._txn, counted)) is not None:
-            raise rejection.error
+        await count_step(self._limiter, self._call, self._txn, request, self._object)
 
     @contextmanager
     def attempt(self) -> Iterator[Discard]:

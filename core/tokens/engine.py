@@ -26,7 +26,6 @@ from holdfast.core.plugin import (
     PathSpec,
     Response,
     StorageView,
-    Text,
     TokenType,
 )
 from holdfast.core.plugin.diagnostics import Finding
@@ -46,6 +45,7 @@ from holdfast.core.tokens.creation import CREATE_FIELDS, auth_of, create_token
 from holdfast.core.tokens.entries import TokenEntry, smaller
 from holdfast.core.tokens.imports import import_paths
 from holdfast.core.tokens.presentation import PRESENTATION
+from holdfast.core.tokens.resolution import TokenName
 from holdfast.core.tokens.roles import apply_role_limits, diagnose_roles, role_paths
 from holdfast.core.tokens.store import AuthenticatedToken
 from holdfast.core.tokens.tidy import sweep_page
@@ -135,19 +135,19 @@ async def _current_login(
 
 
 _TOKEN: Mapping[str, Field] = {
-    "token": Text(
+    "token": TokenName(
         "The token to operate on.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True, null_value=NotNull()
     )
 }
 _TOKEN_OR_SELF: Mapping[str, Field] = {
-    "token": Text(
+    "token": TokenName(
         "The token to look up. It is required, except in Vault mode.",
         bytes_max=BATCH_CHARS_MAX,
         secret=True,
         null_value=NotNull(),
     )
 }
-_ACCESSOR: Mapping[str, Field] = {"accessor": Text("Accessor of the token.", required=True)}
+_ACCESSOR: Mapping[str, Field] = {"accessor": TokenName("Accessor of the token.", required=True)}
 _BATCH = "a batch token cannot be renewed or revoked: it expires at the end of its TTL or with its parent token"
 _OMITTED_IF_EMPTY = ("bound_cidrs", "identity_policies", "last_renewal", "last_renewal_time", "period", "role")
 _INCREMENT: Mapping[str, Field] = {"increment": Duration("Requested TTL, counted from now.", default=0)}

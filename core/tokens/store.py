@@ -182,6 +182,12 @@ async def exists(view: StorageView, token: str) -> bool:
     return await view.get(f"id/{await hash_of(view, token)}") is not None
 
 
+async def has_accessor(view: StorageView, accessor: str) -> bool:
+    """Return whether a token with an accessor is stored, valid or not. A store without a salt has none yet."""
+    hashes = await view.parsed("salt", _Hashes.load)
+    return hashes is not None and await view.get(f"accessor/{hashes.accessor(accessor)}") is not None
+
+
 async def lookup(
     view: StorageView,
     token: str,

@@ -136,8 +136,7 @@ async def test_token_self_operations_work_from_descendant_namespaces() -> None:
     shown = await node.ask("read", "auth/token/lookup-self", namespace="a/b", token=token)
     assert shown["accessor"] == auth["accessor"]
     assert await node.ask("update", "auth/token/lookup-accessor", {"accessor": auth["accessor"]}, namespace="a")
-    with pytest.raises(NotFound):
-        await node.ask("update", "auth/token/lookup-accessor", {"accessor": auth["accessor"]})
+    assert await node.ask("update", "auth/token/lookup-accessor", {"accessor": auth["accessor"]})
     await node.ask("update", "auth/token/renew-self", namespace="a/b", token=token)
     capabilities = await node.ask("update", "sys/capabilities-self", {"paths": "kv/x"}, namespace="a/b", token=token)
     assert "sudo" in capabilities["capabilities"]

@@ -1,0 +1,54 @@
+"""Finds the namespace of a token that a request names by value or by accessor."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import Text
+from holdfast.core.plugin.names import paced
+from holdfast.core.tokens import global_store, store
+from holdfast.proto.errors import PermissionDenied
+from holdfast.storage.bad_records import BadRecord
+from holdfast.storage.transaction import Transaction
+
+
+@dataclass(frozen=True, kw_only=True)
+class TokenName(Text):
+    """A token or an accessor, without the whitespace and the byte order mark that surround it in a file."""
+
+    def read(self, value: Any, name: str) -> Any:
+        text = super().read(value, name)
+        return text.removeprefix("\ufeff").strip() or text  # an empty token can mean the caller's own
+
+
+async def scope_of_token(txn: Transaction, token: str, *, requested: Scope, caller: Scope) -> Scope:
+    """Return the namespace in which a token authenticates.
+
+    Raises PermissionDenied, without reading any token, if that is outside the caller's namespace.
+    """
+    scope = (await stored_namespaces(txn)).scope_of_token(token)
+    if caller.contains(scope):
+        return scope
+    names_deleted_namespace = scope.is_root and token.count(".") > 1
+    if names_deleted_namespace:
+        return requested
+    raise PermissionDenied(
+        "permission denied: the named token does not belong to the calling token's namespace or to a descendant:"
+        " use a token from its namespace or from one of that namespace's parents"
+    )
+
+
+async def scope_of_accessor(txn: Transaction, accessor: str, *, requested: Scope, caller: Scope) -> Scope:
+    """Return the namespace that has an accessor, at or below the caller's; the requested one if there is none."""
+    fallback = requested
+    async for scope in paced((await stored_namespaces(txn)).subtree(caller, first=requested)):
+        view = await global_store.find_store(txn, scope, accessor)
+        try:
+            if await store.has_accessor(view, accessor):
+                return scope
+        except BadRecord:
+            fallback = scope  # the token may be there, so the request fails there unless another namespace has it
+    return fallback
