@@ -82,7 +82,7 @@ async def set_certificate(ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("the first certificate does not match this key version", field="certificate_chain")
     ders = tuple(certificate.public_bytes(serialization.Encoding.DER) for certificate in chain)
     versions = {**key.versions, number: msgspec.structs.replace(key.versions[number], chain=ders)}
-    store.save(view, ctx.fields["name"], key, msgspec.structs.replace(key, versions=versions), {})
+    await store.save(view, ctx.fields["name"], key, msgspec.structs.replace(key, versions=versions), {})
     data = {"name": ctx.fields["name"], "type": key.kind.api_name, "certificate-chain": chain_pem(ders)}
     return Response(data=data)
 

@@ -16,7 +16,7 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.key_creation import check_restorable
 from holdfast.engines.transit.keyring import Key, Material
-from holdfast.engines.transit.soft_delete import check_name_available, describe_with_rules
+from holdfast.engines.transit.soft_delete import describe_with_rules
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
 _BACKUP_KEY_PATH = "config/backup-key"
@@ -60,7 +60,6 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     await ctx.authorize(effects.RESTORE, {"name": backup.name})
     if await store.find(view, backup.name) is not None:
         raise AlreadyExists("a key with this name already exists: delete and purge it first")
-    await check_name_available(view, backup.name)
     await check_restorable(view, backup.key)
-    store.save(view, backup.name, None, backup.key, backup.secrets)
+    await store.save(view, backup.name, None, backup.key, backup.secrets)
     return Response(data=await describe_with_rules(view, backup.name, backup.key, backup.key.latest))

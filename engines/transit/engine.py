@@ -33,7 +33,7 @@ from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.key_rotation import inspect_key, rotate_due
 from holdfast.engines.transit.presentation import PRESENTATION
-from holdfast.engines.transit.store import KEYS
+from holdfast.engines.transit.store import DELETED, KEYS
 
 
 class TransitEngine:
@@ -57,7 +57,7 @@ class TransitEngine:
 
     def name_folders(self, pattern: str) -> Sequence[str]:  # noqa: ARG002
         """Return the storage folders of the keys, for case-insensitive lookups."""
-        return KEYS, recovery.DELETED
+        return KEYS, DELETED
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Purge deleted keys whose recovery window has passed, and rotate keys that are due."""

@@ -29,7 +29,6 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import TYPES, Family, KeyType, public_key_bytes, to_import_format
 from holdfast.engines.transit.keyring import Key, Version
 from holdfast.engines.transit.signatures import ASN1, PKCS1, SignatureOptions, digest_for
-from holdfast.engines.transit.soft_delete import check_name_available
 from holdfast.engines.transit.version_response import describe_version
 from holdfast.proto.errors import Conflict, InvalidArgument
 
@@ -57,6 +56,8 @@ async def create_version(
         raise InvalidArgument(f"a key in the HSM must have one of the types {', '.join(_TYPES)}", field="type")
     require_hsm(hsm)
     name, object_id = ctx.fields["name"], ctx.random_bytes(ID_BYTES)
+    if before is None:
+        await store.check_name_available(view, name)  # before an object is created in the HSM
     key_id = before.id if before else ctx.random_bytes(ID_BYTES).hex()
     label, created, response_data = label_of(key_id), list[Version](), dict[str, Any]()
     leftover = label if before is None else f"{label}:{object_id.hex()}"
@@ -75,13 +76,12 @@ async def create_version(
         if (current and current.id) != (before and before.id) or await view.get(f"{LEFTOVER}/{leftover}") is None:
             raise Conflict("the key was concurrently replaced or deleted: retry")
         if current is None:
-            await check_name_available(view, name)
             key = Key(id=key_id, type=kind.name, latest=1, versions={1: created[0]}, imported=bool(private))
         else:
             key = msgspec.structs.replace(current, type=kind.name).with_version(created[0], imported=bool(private))
         key = changed(key)
         view.delete(f"{LEFTOVER}/{leftover}")
-        store.save(view, name, current, key, {})
+        await store.save(view, name, current, key, {})
         if about is not None:
             response_data.update({**describe_version(name, key, key.latest), **about})
 
@@ -105,7 +105,7 @@ async def rotate(
         return
     version = await _generate_version(hsm, label, object_id, key.kind, context.now)
     view.delete(f"{LEFTOVER}/{leftover}")
-    store.save(view, name, key, key.with_version(version), {})
+    await store.save(view, name, key, key.with_version(version), {})
 
 
 async def use(

@@ -124,7 +124,7 @@ async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
         imported=True,
         **rotation,
     )
-    store.save(view, name, None, key, {1: secret})
+    await store.save(view, name, None, key, {1: secret})
     return Response()
 
 
@@ -154,7 +154,7 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
         changed = msgspec.structs.replace(key, versions=versions)
     else:
         changed = key.with_version(version, imported=True)
-    store.save(view, name, key, changed, {number or changed.latest: secret})
+    await store.save(view, name, key, changed, {number or changed.latest: secret})
     return Response()
 
 
@@ -227,7 +227,7 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
             details=UNSUITABLE_KEY,
         )
     changed = msgspec.structs.replace(key, backed_up=BackupEvent(ctx.now, key.latest))
-    store.save(view, name, key, changed, {})
+    await store.save(view, name, key, changed, {})
     secrets = {number: await store.material(view, key, number) for number in key.versions}
     return Response(data={"backup": backup.encode_backup(name, changed, secrets)})
 
@@ -252,5 +252,5 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         await check_unprotected(view)
     await check_restorable(view, key)
     key = msgspec.structs.replace(key, restored=BackupEvent(ctx.now, key.latest))
-    store.save(view, name, before, key, secrets)
+    await store.save(view, name, before, key, secrets)
     return Response()

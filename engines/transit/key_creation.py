@@ -61,7 +61,7 @@ async def create_key(
         **settings,
     )
     key = msgspec.structs.replace(key, versions={1: await with_separate_cbc(view, key, version)})
-    store.save(view, name, None, key, {1: secret})
+    await store.save(view, name, None, key, {1: secret})
     return key
 
 

@@ -31,7 +31,7 @@ async def rotate(context: KeyContext, view: StorageView, name: str, key: Key) ->
         raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
     version, secret = await generate_version(context, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
     rotated = key.with_version(await with_separate_cbc(view, key, version))
-    store.save(view, name, key, rotated, {rotated.latest: secret})
+    await store.save(view, name, key, rotated, {rotated.latest: secret})
     return rotated
 
 

@@ -146,7 +146,7 @@ async def configure(ctx: HandlerContext, view: StorageView) -> Response:
     misspelt = ctx.data[_TERRAFORM_ALIAS]
     changes = ctx.data if misspelt is None else {**ctx.data, "min_encryption_version": misspelt}
     changed = key.with_config(changes)
-    store.save(view, name, key, changed, {})
+    await store.save(view, name, key, changed, {})
     return await _key_response(view, name, changed)
 
 
@@ -163,7 +163,7 @@ async def trim(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.load(view, name)
     trimmed = key.trimmed(ctx.data["min_available_version"])
     await check_unprotected(view)
-    store.save(view, name, key, trimmed, {})
+    await store.save(view, name, key, trimmed, {})
     return await _key_response(view, name, trimmed)
 
 

@@ -41,7 +41,7 @@ async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
             versions=dict(sorted((before.versions | key.versions).items())),
             min_available=min(before.min_available, key.min_available),
         )
-    store.save(view, name, before, key, secrets)
+    await store.save(view, name, before, key, secrets)
     return Response()
 
 

@@ -20,10 +20,10 @@ from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.keyring import Key
+from holdfast.engines.transit.store import DELETED
 from holdfast.engines.transit.version_response import describe_version
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
 
-DELETED = "deleted"
 PURGE = "purge"
 PURGES_PER_RUN = 100
 """The maximum number of keys purged in one periodic run."""
@@ -64,7 +64,7 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
             "deletion is not allowed for this key: set deletion_allowed at keys/<name>/config, or use a policy whose"
             " rule names versions/ instead of matching it with a wildcard"
         )
-    await check_name_available(view, name)
+    await store.check_name_available(view, name)
     deletion_rules = await rules(view)
     deleted = DeletedKey(
         key=key, deleted=ctx.now, purged=deletion_rules.purged(ctx.now), protected=deletion_rules.purge_protection
@@ -98,7 +98,7 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
     if await store.find(view, name) is not None:
         raise AlreadyExists("another key with this name exists: delete that key first")
     _delete_records(view, name, deleted)
-    store.save(view, name, None, deleted.key, {})
+    await store.save(view, name, None, deleted.key, {})
     return Response(data=await describe_with_rules(view, name, deleted.key, deleted.key.latest))
 
 
@@ -134,12 +134,6 @@ async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
         if overdue:
             return True
     return False
-
-
-async def check_name_available(view: StorageView, name: str) -> None:
-    """Raise AlreadyExists while a deleted key has this name."""
-    if await _find(view, name) is not None:
-        raise AlreadyExists("a deleted key has this name: recover it or purge it")
 
 
 def _remove(view: StorageView, name: str, deleted: DeletedKey) -> None:

@@ -25,9 +25,10 @@ from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecod
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.engines.transit.keyring import Key, Material
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 KEYS = "keys"
+DELETED = "deleted"
 DUE = "due"
 _CONFIG = "config/no-upsert"
 _CACHE = "config/cache"
@@ -106,8 +107,19 @@ class MaterialCache:
         return self._read[version]
 
 
-def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: Mapping[int, Material]) -> None:
-    """Store an updated key and the material of its new versions, and delete the material of removed versions."""
+async def check_name_available(view: StorageView, name: str) -> None:
+    """Raise AlreadyExists while a soft-deleted key has this name, since a new key would prevent its recovery."""
+    if await view.get(f"{DELETED}/{name}") is not None:
+        raise AlreadyExists("a deleted key has this name: recover it or purge it")
+
+
+async def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: Mapping[int, Material]) -> None:
+    """Store an updated key and the material of its new versions, and delete the material of removed versions.
+
+    Raises AlreadyExists for a new key with the name of a soft-deleted one.
+    """
+    if before is None:
+        await check_name_available(view, name)
     if after != before:
         record = msgspec.msgpack.encode(after)
         if len(record) > KEY_BYTES_MAX:

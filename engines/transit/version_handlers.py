@@ -17,7 +17,7 @@ from holdfast.engines.transit.key_rotation import rotate
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE
-from holdfast.engines.transit.soft_delete import check_name_available, describe_with_rules, is_protected
+from holdfast.engines.transit.soft_delete import describe_with_rules, is_protected
 from holdfast.engines.transit.version_response import number_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -67,8 +67,6 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
                 field="type",
             )
         base_key = msgspec.structs.replace(before, type=kind.name)
-    if before is None:
-        await check_name_available(view, name)
     in_hsm = bool(before and before.in_hsm) if ctx.data["hsm"] is None else ctx.data["hsm"]
     if before is not None and before.in_hsm is not in_hsm:
         raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
@@ -92,7 +90,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     else:
         key, secrets = await create_key(ctx, view, name, kind, key_size=_size(kind)), {}
     key = _apply_attributes(ctx, key)
-    store.save(view, name, before, key, secrets)
+    await store.save(view, name, before, key, secrets)
     return Response(data=await describe_with_rules(view, name, key, key.latest))
 
 
@@ -102,7 +100,7 @@ async def update(ctx: HandlerContext, view: StorageView) -> Response:
     before = key.versions[number].attributes or Attributes()
     changed = _with_attributes(key, number, before.changed(ctx.data, ctx.now))
     changed = msgspec.structs.replace(changed, from_vault_api=key.obeys_deletion_allowed)
-    store.save(view, name, key, changed, {})
+    await store.save(view, name, key, changed, {})
     return Response(data=await describe_with_rules(view, name, changed, number))
 
 

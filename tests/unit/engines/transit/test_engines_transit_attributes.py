@@ -2,12 +2,13 @@
 
 import base64
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.core_node import CoreNode
 
 from holdfast.core.background.periodic import PeriodicWork
-from holdfast.engines.transit import TransitEngine
+from holdfast.engines.transit import TransitEngine, store
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 DAY_S = 86_400
@@ -84,11 +85,23 @@ async def test_deleted_key_is_recoverable_until_retention_ends() -> None:
     assert len(node.consensus.records) == records
 
 
-async def test_key_is_not_overwritten_by_same_name() -> None:
+async def test_deleted_key_stays_recoverable_while_its_application_encrypts() -> None:
+    node = await transit()
+    await node.ask("update", "transit/config/recovery", {"purge_protection": True})
+    ciphertext = (await node.ask("update", "transit/encrypt/k", TEXT))["ciphertext"]
+    await node.ask("delete", "transit/versions/k")
+    with pytest.raises(AlreadyExists, match="recover it"):
+        await node.ask("update", "transit/encrypt/k", TEXT)
+    await node.ask("update", "transit/recover/k")
+    assert await opened(node, ciphertext) == TEXT["plaintext"]
+
+
+async def test_live_and_deleted_key_of_one_name_do_not_overwrite_each_other() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/k")
     await node.ask("delete", "transit/versions/k")
-    await node.ask("update", "transit/keys/k")  # as Vault's clients create one
+    with mock.patch.object(store, "check_name_available"):  # releases up to 0.5.0 stored such pairs
+        await node.ask("update", "transit/keys/k")
     for operation, path in (("delete", "versions/k"), ("update", "recover/k")):
         with pytest.raises(AlreadyExists):
             await node.ask(operation, f"transit/{path}")
