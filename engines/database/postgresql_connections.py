@@ -217,7 +217,8 @@ def parse_url(target: Target, password: str) -> dict[str, Any]:
             "tls_ca is set, but sslmode in connection_url allows connections without TLS: use sslmode=verify-full",
             field="connection_url",
         )
-    return {"application_name": "holdfast", **parameters, "gssencmode": "disable"}
+    # Statements are sent as UTF-8. With a database's own SQL_ASCII, the library would also return names as bytes.
+    return {"application_name": "holdfast", **parameters, "gssencmode": "disable", "client_encoding": "UTF8"}
 
 
 def _check_host_access(parameters: dict[str, Any]) -> None:

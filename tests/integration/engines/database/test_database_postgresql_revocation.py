@@ -233,3 +233,17 @@ async def test_tls_parameters_verify_the_server_and_authenticate_the_client(serv
         await configure(rig, username="client")
     await configure(rig, username="client", tls_certificate=pem("client.crt"), private_key=pem("client.key"))
     assert "PRIVATE KEY" not in repr(await rig.ask("read", "database/config/db"))
+
+
+@pytest.mark.parametrize("encoding", ["SQL_ASCII", "LATIN1", "WIN1252"])
+async def test_user_is_issued_and_revoked_in_any_database_encoding(server: Postgres, encoding: str) -> None:
+    rig = await started(server)
+    server.sql(f'CREATE DATABASE "{encoding}" ENCODING {encoding} TEMPLATE template0 OWNER manager')
+    await configure(rig, connection_url=server.url.replace("/postgres?", f"/{encoding}?"), password="manager")
+    lease_id, login = await issue(rig, creation_statements=CREATION + """COMMENT ON ROLE "{{name}}" IS 'café'""")
+    with server.connect(**login, database=encoding) as session:
+        session.execute("SET client_encoding = UTF8")
+        comment = "SELECT shobj_description(oid, 'pg_authid') FROM pg_roles WHERE rolname = current_user"
+        assert session.execute(comment).fetchall() == [("café",)]
+    await revoke(rig, lease_id)
+    assert server.users() == set()
