@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Callable
 
 from holdfast.cluster.peer.backoff import Backoff
@@ -12,6 +13,8 @@ from holdfast.cluster.peer.session import Judge, Session, SessionOwner
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tls import Contexts, Kind, describe, identity
+from holdfast.common.network.connect import connect_first
+from holdfast.common.network.resolver import Resolver
 
 
 class DialFailed(Exception):
@@ -46,6 +49,7 @@ class Dialer:
         limits: PeerLimits,
         counters: Counters,
         sessions: set[Session],
+        resolver: Resolver,
     ) -> None:
         """Create a dialer.
 
@@ -58,6 +62,7 @@ class Dialer:
         self._sessions = sessions
         self._limits = limits
         self._counters = counters
+        self._resolver = resolver
 
     async def dial(self, peer: str, address: str, kind: Kind, owner: SessionOwner) -> Session:
         """Return an open session to `peer`. Raises DialFailed, possibly after `owner` was notified of the session."""
@@ -74,11 +79,11 @@ class Dialer:
         except ValueError as error:
             raise self._failed(session, "address", str(error)) from None
         try:
+            stream = await self._connect(host, port)
             async with asyncio.timeout(self._limits.connect_timeout_s):
                 await asyncio.get_running_loop().create_connection(
                     lambda: session,
-                    host,
-                    port,
+                    sock=stream,
                     ssl=self._contexts().clients[kind],
                     server_hostname=kind.server_name,
                     ssl_handshake_timeout=self._limits.handshake_timeout_s,
@@ -106,16 +111,19 @@ class Dialer:
         Raises DialFailed.
         """
         try:
-            host, port = split_address(address)
+            stream = await self._connect(*split_address(address))
             async with asyncio.timeout(self._limits.handshake_timeout_s):
                 transport, _ = await asyncio.get_running_loop().create_connection(
-                    asyncio.Protocol, host, port, ssl=self._contexts().clients[Kind.CALL], server_hostname=""
+                    asyncio.Protocol, sock=stream, ssl=self._contexts().clients[Kind.CALL], server_hostname=""
                 )
         except (OSError, ValueError) as error:
             raise DialFailed(*describe(error)) from None
         with contextlib.closing(transport):
             node_id, kind = identity(transport)
         return node_id if kind is Kind.CALL else ""
+
+    async def _connect(self, host: str, port: int) -> socket.socket:
+        return await connect_first(await self._resolver.resolve(host, port), self._limits.connect_timeout_s)
 
     def _failed(self, session: Session, cause: str, detail: str) -> DialFailed:
         session.abandon(cause, detail)

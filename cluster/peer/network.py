@@ -30,6 +30,7 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, PeerStats, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, Kind, PeerTls, load_contexts, remote_contexts
+from holdfast.common.network.resolver import Resolver
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 REMOTE_CONNECT_S = 5.0
@@ -113,7 +114,9 @@ class PeerNetwork:
             counters=self._counters,
             log=self._quiet,
         )
+        self._resolver = Resolver()
         self._dialer = Dialer(
+            resolver=self._resolver,
             contexts=self._current_contexts,
             judge=judge,
             limits=self._limits,
@@ -325,7 +328,12 @@ class PeerNetwork:
 
     def _dialer_of_any_lineage(self, contexts: Callable[[], Contexts], limits: PeerLimits) -> Dialer:
         return Dialer(
-            contexts=contexts, judge=accept_any_lineage, limits=limits, counters=self._counters, sessions=self._sessions
+            contexts=contexts,
+            judge=accept_any_lineage,
+            limits=limits,
+            counters=self._counters,
+            sessions=self._sessions,
+            resolver=self._resolver,
         )
 
     def _admits(self, node_id: str, kind: Kind) -> bool:

@@ -11,7 +11,7 @@ MIB = 1024 * 1024
 class PeerLimits:
     """Names end in `_s` for seconds and `_bytes` for sizes. The defaults suit nodes within one region.
 
-    connect_timeout_s: for a whole dial: name lookup, TCP, TLS and the peer's opening frame.
+    connect_timeout_s: for TCP to each address, and again for TLS and the peer's opening frame; not for the name lookup.
     handshake_timeout_s: for an incoming connection to become an authenticated session.
     backoff_min_s, backoff_max_s: the range of the exponential backoff between dials, with jitter over its upper half.
     call_backoff_max_s: the maximum backoff for call sessions, whose callers wait for it.

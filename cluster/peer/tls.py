@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX
+from holdfast.common.network.resolver import LookupFailed
 from holdfast.proto.errors import FailedPrecondition
 
 REMOTE_NAME = "remote.holdfast"
@@ -221,6 +222,8 @@ def describe(error: BaseException | None) -> tuple[str, str]:
     if isinstance(error, ssl.SSLError):
         reason = error.reason or "unknown"
         return ("refused_by_peer" if "ALERT" in reason else "tls"), reason
+    if isinstance(error, LookupFailed):
+        return "name_lookup", str(error)
     if isinstance(error, TimeoutError):
         return "timeout", ""
     if isinstance(error, ConnectionRefusedError):

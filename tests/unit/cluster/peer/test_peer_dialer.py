@@ -12,6 +12,7 @@ from holdfast.cluster.peer.dialer import Dialer
 from holdfast.cluster.peer.session import Session, accept_any_lineage
 from holdfast.cluster.peer.stats import Counters
 from holdfast.cluster.peer.tls import Kind, load_contexts
+from holdfast.common.network.resolver import Resolver
 
 
 class CancellingOwner:
@@ -35,7 +36,12 @@ class CancellingOwner:
 async def test_dial_cancelled_at_end_of_handshake_closes_its_session(certs: Certs, loop: str) -> None:
     contexts, owner, sessions = load_contexts(certs.tls("node-1"), "node-1"), CancellingOwner(), set[Session]()
     dialer = Dialer(
-        contexts=lambda: contexts, judge=accept_any_lineage, limits=patient(), counters=Counters(), sessions=sessions
+        contexts=lambda: contexts,
+        judge=accept_any_lineage,
+        limits=patient(),
+        counters=Counters(),
+        sessions=sessions,
+        resolver=Resolver(),
     )
     client, server = contexts.clients[Kind.RAFT], certs.context("node-2", Kind.RAFT, server=True)
 
