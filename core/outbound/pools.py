@@ -1,13 +1,11 @@
-"""Idle HTTP connections, in urllib3's pools. Thread-safe."""
+"""Idle HTTP connections. Thread-safe."""
 
 from __future__ import annotations
 
 import ssl
 import threading
 import time
-from typing import Any, NamedTuple
-
-from urllib3 import HTTPConnectionPool
+from typing import NamedTuple
 
 from holdfast.common import http
 from holdfast.common.proxy import Proxy
@@ -36,7 +34,7 @@ class PoolKey(NamedTuple):
 
 
 class PooledConnection(http.Connection):
-    """A connection that urllib3's pool treats as dropped once it has been idle for too long."""
+    """A connection that counts as dropped once it has been idle for too long."""
 
     idle_since_s = 0.0
 
@@ -46,42 +44,25 @@ class PooledConnection(http.Connection):
         return time.monotonic() - self.idle_since_s < IDLE_S and super().is_connected
 
 
-class _Pool(HTTPConnectionPool):
-    """Holds Holdfast's connections, because urllib3's own cannot limit the time of a whole response."""
-
-    def __init__(self) -> None:
-        super().__init__("unused", maxsize=IDLE_PER_POOL_MAX)
-        assert self.pool is not None
-        while not self.pool.empty():  # remove the placeholders, so that the size is the number of connections
-            self.pool.get()
-        self.used_s = 0.0
-
-    @property
-    def idle(self) -> int:
-        return 0 if self.pool is None else self.pool.qsize()
-
-    def take(self) -> Any:
-        return self._get_conn()
-
-    def put(self, connection: Any) -> None:
-        self._put_conn(connection)
-
-
 class Pools:
     """The idle connections of a process. A connection that is in use belongs to no pool."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._pools: dict[PoolKey, _Pool] = {}
-        """The least recently used first."""
+        self._pools: dict[PoolKey, list[PooledConnection]] = {}
+        """The least recently used pool comes first, as does the oldest connection in a pool. No pool is empty."""
         self.idle = 0
 
     def take(self, key: PoolKey) -> PooledConnection:
         """Return a connection, which may have to connect first. Raises HttpError for an invalid origin."""
         with self._lock:
-            if (pool := self._pools.get(key)) is not None and pool.idle:
+            if pool := self._pools.get(key):
+                connection = pool.pop()
                 self.idle -= 1
-                connection: PooledConnection = pool.take()
+                if not pool:
+                    del self._pools[key]
+                if not connection.is_connected:
+                    connection.close()
                 return connection
         return PooledConnection(key.origin, tls=key.tls, proxy=key.proxy)
 
@@ -93,17 +74,16 @@ class Pools:
             return
         with self._lock:
             if (pool := self._pools.pop(key, None)) is None:
-                pool = _Pool()
+                pool = []
                 if len(siblings := self._find_siblings(key)) >= POOLS_PER_DESTINATION_MAX:
                     self._close(siblings[0])
             self._pools[key] = pool
-            pool.used_s = connection.idle_since_s
-            if pool.idle < IDLE_PER_POOL_MAX:
-                pool.put(connection)
+            if len(pool) < IDLE_PER_POOL_MAX:
+                pool.append(connection)
                 self.idle += 1
             else:
                 connection.close()
-            while max(self.idle, len(self._pools)) > IDLE_MAX:
+            while self.idle > IDLE_MAX:
                 self._close(next(iter(self._pools)))
 
     def close_destination(self, key: PoolKey) -> None:
@@ -115,13 +95,15 @@ class Pools:
     def close_unused(self, unused_s: float) -> None:
         """Close the pools that have not been used for some time."""
         with self._lock:
-            for key in [key for key, pool in self._pools.items() if time.monotonic() - pool.used_s >= unused_s]:
-                self._close(key)
+            for key, pool in list(self._pools.items()):
+                if time.monotonic() - pool[-1].idle_since_s >= unused_s:
+                    self._close(key)
 
     def _find_siblings(self, key: PoolKey) -> list[PoolKey]:
         return [other for other in self._pools if other.mount_uuid == key.mount_uuid and other.origin == key.origin]
 
     def _close(self, key: PoolKey) -> None:
         pool = self._pools.pop(key)
-        self.idle -= pool.idle
-        pool.close()
+        self.idle -= len(pool)
+        for connection in pool:
+            connection.close()
