@@ -12,8 +12,8 @@ from support import no_clouds
 from holdfast.client.local_node import LocalNode, daemon_command
 
 RELEASED = Path(__file__).parents[1] / "released"
-RELEASES = {"0.1.0": "4d218e3", "0.2.0": "facea219", "0.3.0": "f4381824", "0.4.0": "63e784e5"}
-SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3}
+RELEASES = {"0.1.0": "4d218e3", "0.2.0": "facea219", "0.3.0": "f4381824", "0.4.0": "63e784e5", "0.5.0": "bb27d465"}
+SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4}
 LAST_RELEASE = list(RELEASES)[-1]
 
 

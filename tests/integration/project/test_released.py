@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import api_surface, released_level_2, released_level_3, released_state
+from support import api_surface, released_level_2, released_level_3, released_level_4, released_state
 from support.command import run_cli
 from support.http_node import Node
 from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, extract, source_path
+from support.released_level_4 import node_with_plugin
 from support.running import Running, eventually
 from support.surface import surface
 
@@ -133,7 +134,7 @@ def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> No
         released_state.check(node, facts)
 
 
-CHECKS = {"0.3.0": released_level_2, "0.4.0": released_level_3}
+CHECKS = {"0.3.0": released_level_2, "0.4.0": released_level_3, "0.5.0": released_level_4}
 
 
 @pytest.fixture
@@ -147,10 +148,13 @@ def archive(release: str, tmp_path: Path) -> tuple[Path, dict[str, Any]]:
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
-    with Node(tmp_path / "upgraded", folder / "data") as node:
+    with node_with_plugin(tmp_path / "upgraded", folder / "data") as node:
         assert node.read("sys/feature-level")["level"] == SUPPORTED_LEVELS[release]
         CHECKS[release].check(node, facts)
         CHECKS[release].check_primary(node)
+        if "history" in facts:
+            replica = json.loads(node.run("operator", "raft", "replica", "-format=json"))
+            assert replica["data"]["history_id"] == facts["history"]
         released_level_2.check_erasure_log(node, facts, folder / "earlier.hfsnap")
 
 
@@ -158,7 +162,7 @@ def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> N
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
-    with Node(tmp_path / "promoted", folder / "secondary/data") as node:
+    with node_with_plugin(tmp_path / "promoted", folder / "secondary/data") as node:
         released_level_2.promote(node, folder / "secondary/keys.json")
         node.token = json.loads((folder / "keys.json").read_text())["root_token"]
         for former_primary in node.read(f"{released_level_2.DR}/status")["known_secondaries"]:  # blocks a new level
@@ -174,15 +178,16 @@ def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_snapshot_works_in_a_new_cluster(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
-    with Node(tmp_path / "restored") as node:
+    with node_with_plugin(tmp_path / "restored") as node:
         node.restore(folder / "state.hfsnap", folder / "keys.json")
         CHECKS[release].check(node, facts)
 
 
 @pytest.mark.slow
-def test_drill_of_0_4_0_returns_to_its_safety_copy(tmp_path: Path) -> None:
-    folder = extract("data-63e784e5.tar.gz", tmp_path / "released") / "drill"
-    with Node(tmp_path / "upgraded", folder / "data") as node:
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+def test_released_drill_returns_to_its_safety_copy(archive, tmp_path: Path) -> None:
+    folder = archive[0] / "drill"
+    with node_with_plugin(tmp_path / "upgraded", folder / "data") as node:
         released_level_3.check_drill(node, folder / "former-keys.json")
 
 

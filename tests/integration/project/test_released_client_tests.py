@@ -11,13 +11,7 @@ from support.released import LAST_RELEASE, RELEASED, RELEASES, extract
 
 pytestmark = pytest.mark.slow
 
-CORRECTED = {
-    # A rotation policy was returned in another form than it was written in.
-    "gateways/azure/test_azure_clients.py": (
-        'time_after_create) == ("P90D", "P60D")',
-        'time_before_expiry) == ("P90D", "P30D")',
-    ),
-}
+CORRECTED: dict[str, tuple[str, str]] = {}
 """The release's assertions of a wrong result, each with its replacement. The change log names each correction."""
 
 

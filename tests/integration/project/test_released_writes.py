@@ -12,19 +12,7 @@ from support.released_writes import NodePair, Parameter, node_pair
 
 pytestmark = pytest.mark.slow
 
-EXEMPT: dict[Parameter, str] = {
-    Parameter("sys/replication/dr/secondary/promote", "async"): "not stored; 0.4.0 always acts as if it were set",
-    Parameter("sys/replication/performance/secondary/promote", "async"): "likewise",
-    Parameter("sys/config/vault-mode", "strict_rules"): "needs level 4, but this check does not write the route",
-    Parameter("sys/import/begin", "strict_rules"): "likewise",
-    Parameter("sys/leases/after-rollback", "lease_ids"): "not stored; 0.4.0 lacks the route",
-    Parameter("sys/storage/raft/demote", "force"): "not stored; 0.4.0 lacks the check that it overrides",
-    Parameter("transit/keys/sample/config", "rotation_policy"): "only displayed",
-    Parameter("kv-v2/metadata/sample", "replica_key_ids"): "only displayed",
-    Parameter("kv-v2/import/sample", "replica_key_ids"): "only displayed",
-    Parameter("kv-v2/rotators/sample", "timeout"): "0.4.0 gives each step 8 s, and retries one that takes longer",
-    Parameter("auth/token/access-key", "all_regions"): "needs level 4, but this check writes only readable routes",
-}
+EXEMPT: dict[Parameter, str] = {}
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
 A node of the last release ignores such a parameter, and drops it when it writes the record.
