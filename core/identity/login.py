@@ -31,7 +31,7 @@ async def entity_of_login(
     now: datetime,
     random_bytes: Callable[[int], bytes],
     *,
-    groups: Sequence[str] | None = None,
+    groups: Sequence[str] = (),
     other_names: Sequence[str] = (),
     custom_metadata: Mapping[str, str] | None = None,
 ) -> str:
@@ -39,7 +39,7 @@ async def entity_of_login(
 
     view: the identity store of the mount's namespace.
     metadata: the auth method's metadata, stored on the alias.
-    groups: the login's external group names; None leaves the entity's groups unchanged.
+    groups: the login's external group names. The entity leaves the mount's other external groups.
     other_names: see `Login.other_aliases`.
     custom_metadata: stored on the alias only if it is new, as in Vault.
 
@@ -68,8 +68,7 @@ async def entity_of_login(
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
         entity = _with_updated_alias(existing, mount_accessor, name, dict(metadata), now)
-    if groups is not None:
-        entity = await _with_external_groups(directory, entity, mount_accessor, groups)
+    entity = await _with_external_groups(directory, entity, mount_accessor, groups)
     if entity != existing:
         await directory.put_entity(entity, existing)
     return entity.id

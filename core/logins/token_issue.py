@@ -50,7 +50,8 @@ async def resolve_entity(
     if not login.alias and at.mount.plugin is not None:  # as in Vault, the token has no entity
         return "", EntityPolicies("", Subject("", ""), {})
     identity = txn.view(identity_prefix(at.scope))
-    names, groups = (login.alias, *login.other_aliases), login.groups or ()
+    names = (login.alias, *login.other_aliases)
+    groups = login.groups or ()
     if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups):
         identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata
@@ -61,7 +62,7 @@ async def resolve_entity(
         alias_metadata,
         now,
         random_bytes,
-        groups=login.groups,
+        groups=groups,
         other_names=login.other_aliases,
         custom_metadata=login.alias_custom_metadata,
     )

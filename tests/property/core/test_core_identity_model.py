@@ -53,7 +53,7 @@ class IdentityMachine(RuleBasedStateMachine):
         self.node, self.accessors = self.loop.run_until_complete(made())
         # Start with some entities, so that short histories reach nested groups and repeated merges.
         for number, mount in enumerate(MOUNTS * 2):
-            self.log_in(mount, f"first-{number}", None)
+            self.log_in(mount, f"first-{number}", [])
         first = list(self.model.entities)
         self.put_group("g", {"p"}, first[:2], None)
         self.put_group("h", {"q"}, first[2:3], list(self.model.groups))
@@ -135,11 +135,11 @@ class IdentityMachine(RuleBasedStateMachine):
 
         self.alike(change, lambda: self.ask("update", f"entity/id/{id_}", {"disabled": disabled}))
 
-    @rule(mount=st.sampled_from(MOUNTS), name=NAMES, groups=st.none() | st.lists(CALLED, max_size=2))
-    def login(self, mount: str, name: str, groups: list[str] | None) -> None:
+    @rule(mount=st.sampled_from(MOUNTS), name=NAMES, groups=st.lists(CALLED, max_size=2))
+    def login(self, mount: str, name: str, groups: list[str]) -> None:
         self.log_in(mount, name, groups)
 
-    def log_in(self, mount: str, name: str, groups: list[str] | None) -> None:
+    def log_in(self, mount: str, name: str, groups: list[str]) -> None:
         async def log_in() -> tuple[str, str]:
             txn = Transaction(self.node.consensus, self.node.barrier)
             view = txn.view(identity_prefix(ROOT))

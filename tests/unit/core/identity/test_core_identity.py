@@ -72,7 +72,7 @@ class Identity:
         accessor = await self.accessor(mount)
         txn = Transaction(self.node.consensus, self.node.barrier)
         entity_id = await entity_of_login(
-            txn.view(ROOT.shared("identity")), accessor, name, metadata or {}, NOW, self._random, groups=groups
+            txn.view(ROOT.shared("identity")), accessor, name, metadata or {}, NOW, self._random, groups=groups or ()
         )
         entry = TokenEntry(accessor=f"acc-{self._seed}", policies=("default",), created=NOW, entity_id=entity_id)
         token = await tokens.create(txn.view(tokens_prefix(ROOT)), entry, self._random)
@@ -292,7 +292,10 @@ async def test_logins_add_and_remove_external_group_memberships() -> None:
     assert (await identity("read", f"group/id/{group['id']}"))["member_entity_ids"] == [entity]
     assert (await identity("read", f"group-alias/id/{alias['id']}"))["canonical_id"] == group["id"]
 
-    await identity.login("ann", groups=None)  # reports no groups
+    await identity.login("ann")
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", "team/data/dev", {"data": {"a": 2}}, token=token)
+    await identity.login("ann", groups=["cn=dev,dc=x/y"])
     await node.ask("update", "team/data/dev", {"data": {"a": 2}}, token=token)
     txn = Transaction(node.consensus, node.barrier)
     await refresh_groups(txn.view(ROOT.shared("identity")), entity, accessor, [])
