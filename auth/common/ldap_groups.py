@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from holdfast.proto.errors import FailedPrecondition
@@ -14,6 +16,9 @@ GROUPS_MAX = 3000
 _TRUNCATED = ("sizeLimitExceeded", "timeLimitExceeded")
 """The results for which ldap3 returns some of the entries instead of raising an error."""
 
+_PAGED_RESULTS = "1.2.840.113556.1.4.319"
+"""The OID of the paging control (RFC 2696)."""
+
 _SIDS_PER_SEARCH = 100
 
 _ATTRIBUTE_VALUE = r" *+([A-Za-z][\w-]*+) *+= *+((?:\\.|[^\\,+])*+)"
@@ -21,11 +26,60 @@ _DN = re.compile(f"{_ATTRIBUTE_VALUE}(?:[,+]{_ATTRIBUTE_VALUE})*")
 _ESCAPE = re.compile(rb"\\([0-9A-Fa-f]{2})|\\(.)")
 
 
-def search_groups(connection: Any, base: str, search_filter: str, attribute: str, aliases: str) -> list[str]:
-    """Return the values of `attribute` in the entries that match a filter. aliases: ldap3's `dereference_aliases`."""
-    connection.search(base, search_filter, dereference_aliases=aliases, attributes=[attribute], size_limit=GROUPS_MAX)
+def search_groups(
+    connection: Any, base: str, search_filter: str, attribute: str, *, user_dn: str, aliases: str, page_size: int
+) -> list[str]:
+    """Return the values of `attribute` in the entries that match a filter, and the DN of each entry that has none.
+
+    The user's own entry is not a group: otherwise a user without memberOf would join the group that has the same name.
+    aliases: ldap3's `dereference_aliases`. page_size: not positive to search without paging.
+    """
+    search = partial(
+        connection.search,
+        base,
+        search_filter,
+        dereference_aliases=aliases,
+        attributes=[attribute],
+        size_limit=GROUPS_MAX,
+    )
+    entries = _search_in_pages(connection, search, page_size) if page_size > 0 else _search_once(connection, search)
+    groups = []
+    for entry in entries:
+        values = _values(entry, attribute)
+        groups += [value.decode(errors="replace") for value in values]
+        # Vault sees the attribute only in the server's letter case, and a mapping may rely on either name.
+        is_named = bool(values) and attribute in list(entry["raw_attributes"])
+        if not is_named and not _is_same_dn(entry["dn"], user_dn):
+            groups.append(str(entry["dn"]))
+    return groups
+
+
+def _search_once(connection: Any, search: Callable[..., Any], **options: Any) -> list[Mapping[str, Any]]:
+    search(**options)
     _check_complete(connection)
-    return [value.decode(errors="replace") for entry in _entries(connection) for value in _values(entry, attribute)]
+    return list(_entries(connection))
+
+
+def _search_in_pages(connection: Any, search: Callable[..., Any], page_size: int) -> list[Mapping[str, Any]]:
+    """Return all entries. Pages are requested only if one response cannot hold them, as a server may forbid paging."""
+    from ldap3.core.exceptions import LDAPAdminLimitExceededResult
+
+    with suppress(FailedPrecondition, LDAPAdminLimitExceededResult):
+        return _search_once(connection, search)
+    entries: list[Mapping[str, Any]] = []
+    cookie = None
+    for _ in range(GROUPS_MAX + 1):  # a page may be empty
+        try:
+            entries += _search_once(connection, search, paged_size=min(page_size, GROUPS_MAX), paged_cookie=cookie)
+        except LDAPAdminLimitExceededResult:
+            raise _incomplete("adminLimitExceeded") from None
+        if len(entries) > GROUPS_MAX:
+            break
+        control = (connection.result.get("controls") or {}).get(_PAGED_RESULTS)
+        cookie = control and control["value"]["cookie"]
+        if not cookie:
+            return entries
+    raise _incomplete("sizeLimitExceeded")
 
 
 def token_groups(connection: Any, dn: str) -> list[str]:
@@ -34,7 +88,7 @@ def token_groups(connection: Any, dn: str) -> list[str]:
 
     connection.search(dn, "(objectClass=*)", "BASE", attributes=["tokenGroups"])
     sids = [sid for entry in _entries(connection) for sid in _values(entry, "tokenGroups")]
-    domain = ",".join(f"DC={value}" for name, value in _components(dn) if name.lower() == "dc")
+    domain = domain_of(dn)
     groups = []
     for start in range(0, len(sids), _SIDS_PER_SEARCH):
         tests = "".join(f"(objectSid={escape_bytes(sid)})" for sid in sids[start : start + _SIDS_PER_SEARCH])
@@ -58,6 +112,18 @@ def group_names(values: Sequence[str], *, upper_case_cn_only: bool = False) -> t
     return tuple(dict.fromkeys(names))
 
 
+def domain_of(dn: str) -> str:
+    """Return the DN of the Active Directory domain that contains an entry, or "" if its DN names none."""
+    return ",".join(f"DC={value}" for name, value in _components(dn) if name.lower() == "dc")
+
+
+def _is_same_dn(first: str, second: str) -> bool:
+    def normalize(dn: str) -> list[tuple[str, str]]:
+        return [(name.lower(), value.strip().lower()) for name, value in _components(dn)] or [("", dn)]
+
+    return normalize(first) == normalize(second)
+
+
 def _components(dn: str) -> list[tuple[str, str]]:
     """Return the attribute names and unescaped values of a DN (RFC 4514), or nothing if the text is not a DN."""
 
@@ -71,10 +137,15 @@ def _components(dn: str) -> list[tuple[str, str]]:
 def _check_complete(connection: Any) -> None:
     """Raise FailedPrecondition if the last search was cut short, because a missing group's policy may deny access."""
     if (result := connection.result["description"]) in _TRUNCATED:
-        raise FailedPrecondition(
-            f"the LDAP server returned only some of the user's groups ({result}): ask an operator to narrow groupfilter"
-            f" or groupdn, or to raise the server's limit. A search can return at most {GROUPS_MAX:,} groups"
-        )
+        raise _incomplete(result)
+
+
+def _incomplete(result: str) -> FailedPrecondition:
+    return FailedPrecondition(
+        f"the LDAP server returned only some of the user's groups ({result}): ask an operator to set max_page_size"
+        " within the server's limit, to raise that limit, or to narrow groupfilter or groupdn."
+        f" A search can return at most {GROUPS_MAX:,} groups"
+    )
 
 
 def _entries(connection: Any) -> Iterator[Mapping[str, Any]]:

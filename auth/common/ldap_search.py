@@ -18,7 +18,7 @@ from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
-from holdfast.core.plugin.declared import Stored, no_effect
+from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
@@ -29,6 +29,7 @@ NAMES_MAX = 64
 """How many of an entry's user names are considered: each takes two searches."""
 
 _UPN, _SAM = "userprincipalname", "samaccountname"
+_BY_SAM = "(samaccountname={{.Username}})"
 
 WAITS_S = 20
 """The longest timeout of an LDAP request, in seconds."""
@@ -91,7 +92,10 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     groupattr: Annotated[
         str, _attribute("Attribute that holds a group's name, or its DN as memberOf does. A DN's first CN is the name.")
     ] = "cn"
-    max_page_size: Annotated[int, Integer(no_effect("group searches are not paged"), minimum=-1)] = 0
+    max_page_size: Annotated[
+        int,
+        Integer("Page size for a group search that exceeds the server's size limit. 0 disables paging.", minimum=-1),
+    ] = 0
     use_token_groups: Annotated[
         bool,
         Boolean(
@@ -125,6 +129,11 @@ class Directory(LdapEndpoint, frozen=True, kw_only=True):
     def searches(self) -> bool:
         """Whether the configuration allows searching for a user's entry without that user's password."""
         return self.has_account or self.discoverdn
+
+    @property
+    def binds_by_upn(self) -> bool:
+        """Whether users bind as NAME@DOMAIN, so that the server and not userfilter decides which account that is."""
+        return bool(self.upndomain) and not self.searches
 
     @property
     def has_account(self) -> bool:
@@ -365,14 +374,13 @@ def _user_attribute(directory: Directory) -> str:
 
 def _user_filters(directory: Directory) -> list[tuple[str, str]]:
     """List the filter templates that find a user, in order, each with the suffix that the user name gets."""
-    filters = [(directory.userfilter or USERS, f"@{directory.upndomain}" if directory.upndomain else "")]
-    if (
-        directory.upndomain
-        and not directory.has_custom_filter
-        and (directory.enable_samaccountname_login or not directory.searches)
-    ):
-        filters.append((f"({_SAM}={{{{.Username}}}})", ""))  # Active Directory also binds SAMACCOUNTNAME@DOMAIN
-    return filters
+    suffix = f"@{directory.upndomain}" if directory.upndomain else ""
+    configured = (directory.userfilter or USERS, suffix)
+    if directory.binds_by_upn:  # Active Directory also binds SAMACCOUNTNAME@DOMAIN
+        return list(dict.fromkeys([(USERS, suffix), (_BY_SAM, ""), configured]))
+    if directory.upndomain and directory.enable_samaccountname_login and not directory.has_custom_filter:
+        return [configured, (_BY_SAM, "")]
+    return [configured]
 
 
 def _name_patterns(directory: Directory) -> list[tuple[str, re.Pattern[str]]]:
@@ -391,8 +399,32 @@ def _find(ldap3: Any, connection: Any, directory: Directory, name: str) -> _Entr
     for template, suffix in _user_filters(directory):
         search_filter = _filled(ldap3, template, UserAttr=_user_attribute(directory), Username=name + suffix)
         if entries := _search(connection, directory, directory.userdn, search_filter, ldap3.SUBTREE, attributes):
-            return entries[0] if len(entries) == 1 else None
+            if len(entries) > 1:
+                return None
+            if directory.binds_by_upn and not _admits_bound_user(ldap3, connection, directory, name, entries[0]):
+                return None
+            return entries[0]
     return None
+
+
+def _admits_bound_user(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> bool:
+    """Whether an entry is the account that binds as NAME@DOMAIN, and userfilter matches it under one of its names."""
+
+    def matches(base: str, scope: Any, template: str, username: str) -> list[_Entry]:
+        search_filter = _filled(ldap3, template, UserAttr=_user_attribute(directory), Username=username)
+        return _search(connection, directory, base, search_filter, scope, [ldap3.NO_ATTRIBUTES])
+
+    principal = f"{name}@{directory.upndomain}"
+    account_names = entry.attributes.get(_SAM, ())
+    if account_names and principal.lower() not in map(str.lower, entry.attributes.get(_UPN, ())):
+        # Active Directory binds the account with this principal name first, even if it is outside userdn.
+        domain = ldap_groups.domain_of(entry.dn) or directory.userdn
+        if any(owner.dn != entry.dn for owner in matches(domain, ldap3.SUBTREE, USERS, principal)):
+            return False
+    if not directory.has_custom_filter:
+        return True
+    usernames = dict.fromkeys((principal, name, *account_names))
+    return any(matches(entry.dn, ldap3.BASE, directory.userfilter, username) for username in usernames)
 
 
 def _alias_suffix(directory: Directory) -> str:
@@ -464,7 +496,13 @@ def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequen
         filters = sorted({_filled(ldap3, template, UserDN=dn, Username=name) for name in usernames})
         search_filter = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
         values = ldap_groups.search_groups(
-            connection, directory.groupdn, search_filter, directory.groupattr, directory.alias_mode
+            connection,
+            directory.groupdn,
+            search_filter,
+            directory.groupattr,
+            user_dn=dn,
+            aliases=directory.alias_mode,
+            page_size=directory.max_page_size,
         )
     return ldap_groups.group_names(values, upper_case_cn_only=directory.use_pre111_group_cn_behavior)
 

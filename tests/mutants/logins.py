@@ -1,4 +1,4 @@
-"""Bugs in machine logins."""
+"""Bugs in logins."""
 
 from mutants.edit import Edit
 from mutants.mutant import Mutant
@@ -31,5 +31,22 @@ MUTANTS = (
             "target = msgspec.structs.replace(admitted.target, is_guarded=False)",
         ),
         _approle("network_rules_apply_to_each_login"),
+    ),
+    Mutant(
+        "logins_without_groups_keep_memberships",
+        "a former member keeps an external group by logging in with a role that reports no groups",
+        Edit(
+            "core/identity/login.py",
+            "entity_of_login",
+            "await _with_external_groups(directory, entity, mount_accessor, groups)",
+            "await _with_external_groups(directory, entity, mount_accessor, groups) if groups else entity",
+        ),
+        ("tests/integration/auth/test_jwt_against_vault.py::test_login_without_groups_ends_external_memberships",),
+    ),
+    Mutant(
+        "logins_drop_ldap_groups_without_groupattr",
+        "a user reads a secret that the policy of one of the user's groups denies",
+        Edit("auth/common/ldap_groups.py", "search_groups", "groups.append(str(entry['dn']))", "pass"),
+        ("tests/integration/auth/test_ldap_against_vault.py::test_group_without_groupattr_is_named_by_its_dn",),
     ),
 )

@@ -34,6 +34,15 @@ Revocation also ends sessions. | Security: a display name cannot inject SQL, and
 credentials are not sent to another server. | Security: the right to write a configuration must not yield them. |
 | [LDAP login](../auth-methods/ldap.md) | A changed password does not stop renewals. \
 | Security: the user's password is not stored. |
+| [LDAP login](../auth-methods/ldap.md) | The user's own entry is not a group if it lacks `groupattr`. \
+| Security: a user without `memberOf` would get the policies of a group with the user's name. |
+| [LDAP login](../auth-methods/ldap.md) | `userfilter` also applies with `upndomain` and without `binddn`. \
+| Security: Vault ignores its restrictions there. |
+| [LDAP login](../auth-methods/ldap.md) | `groupattr` names groups even if the server spells it in another letter \
+case. Vault then uses only their DNs. | Security: a mapping of either name may deny access. |
+| [External groups](../concepts/identity.md#external-groups) | Renewing a JWT, OIDC, Azure or GCP token keeps the \
+memberships of the entity's last login. Vault restores those of the token's own login. \
+| Security: a former member could rejoin a group by renewing an old token. |
 | [LDAP](../secrets-engines/ldap.md) | A library account's password is set at check-out. | Security: it is not stored. |
 | [Audit log](../operations/audit.md) | More values are hashed, and `error` is a fixed phrase. \
 | Security: no secret becomes readable. |

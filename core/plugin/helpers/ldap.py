@@ -5,6 +5,7 @@ Connections use ldap3, from the `ldap` extra, which is imported on first use.
 
 from __future__ import annotations
 
+import re
 import socket
 import ssl
 from collections.abc import Iterable, Iterator, Mapping
@@ -33,6 +34,9 @@ _TLS_VERSIONS = ("tls10", "tls11", "tls12", "tls13")
 
 _DEREFERENCE = {"never": "NEVER", "searching": "SEARCH", "finding": "FINDING_BASE", "always": "ALWAYS"}
 """ldap3's name for each value of dereference_aliases."""
+
+_URL = re.compile(r"[^,/]*//[^,/]*/[^,]*(?:,[ \w-]+=[^,]*)*|[^,]+")
+"""One of several comma-separated URLs. Its path may be a DN, which has commas too."""
 
 USERS = "({{.UserAttr}}={{.Username}})"
 GROUPS = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
@@ -180,7 +184,7 @@ class LdapEndpoint(msgspec.Struct, frozen=True, kw_only=True):
 
     def urls(self) -> list[str]:
         """Return the individual URLs."""
-        return [url.strip() for url in self.url.split(",") if url.strip()]
+        return [url.strip() for url in _URL.findall(self.url) if url.strip()]
 
     def preferred_urls(self) -> list[str]:
         """Return the URLs in the order in which to try them."""
@@ -228,8 +232,9 @@ def connected(
     patience_s = min(endpoint.connect_timeout_s(endpoint.request_timeout or timeout_s), attempts.PATIENCE_S)
     if url != endpoint.preferred_urls()[-1]:  # leave time for the other servers
         connect_s = min(connect_s, patience_s)
+    origin = f"{split(url, 'url').scheme}://{url_address(url)}"  # ldap3 takes any other part for the host or port
     connection = ldap3.Connection(
-        ldap3.Server(url, get_info=ldap3.NONE, connect_timeout=attempts.cap_timeout(connect_s)),
+        ldap3.Server(origin, get_info=ldap3.NONE, connect_timeout=attempts.cap_timeout(connect_s)),
         receive_timeout=timeout_s,
         raise_exceptions=True,
         auto_referrals=False,

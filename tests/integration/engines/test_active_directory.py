@@ -7,9 +7,11 @@ from typing import Any
 import ldap3
 import pytest
 from support.core_node import CoreNode
+from support.login_pair import LoginPair
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.samba import DOMAIN, PASSWORD, USERS, Samba, samba
+from support.vault_server import vault_server
 
 from holdfast.auth.ldap import LdapMethod
 from holdfast.engines.ldap import LdapEngine
@@ -172,3 +174,59 @@ async def test_both_names_of_an_account_are_one_entity(domain: Domain, settings:
     await node.ask("update", entity, {"disabled": True})
     with pytest.raises((PermissionDenied, Unauthenticated)):
         await login(node, f"{name}.upn")
+
+
+_BY_ACCOUNT_NAME = "(sAMAccountName={{.Username}})"
+_BINDS_BY_UPN = {"binddn": "", "bindpass": "", "upndomain": DOMAIN}
+
+
+async def test_a_login_that_works_in_vault_has_the_same_groups(domain: Domain) -> None:
+    inner = domain.add_group()
+    groups = (inner, domain.add_group(inner), domain.add_group())
+    user = domain.add_user(inner, groups[2])
+    same = domain.add_user(inner, groups[2])
+    domain.change(same, ldap3.MODIFY_REPLACE, "userPrincipalName", f"{same}@{DOMAIN}")
+    binds = (_BINDS_BY_UPN, {"upndomain": DOMAIN}, {"upndomain": DOMAIN, "enable_samaccountname_login": True}, {})
+    filters = ("", _BY_ACCOUNT_NAME, "(&(objectClass=user)({{.UserAttr}}={{.Username}}))")
+    attributes = itertools.cycle(("cn", "memberOf"))
+    node = await CoreNode(methods=[LdapMethod()]).bootstrap()
+    compared = 0
+    with vault_server() as vault:
+        for bind, user_filter in itertools.product(binds, filters):
+            settings = {**bind, "userfilter": user_filter, "groupdn": USERS, "groupattr": next(attributes)}
+            pair = await LoginPair(node, vault).enable("ldap", **domain.config | settings, max_page_size=1)
+            for group in groups:
+                await pair.write(f"groups/{group}", policies=group)
+            for name in (user, f"{user}.upn", same):
+                ours, theirs = await pair.policies(f"login/{name}", password=PASSWORD)
+                assert theirs in (None, ours), (settings, name)
+                compared += theirs is not None
+    assert compared >= 20
+
+
+@pytest.mark.parametrize("test", [_BY_ACCOUNT_NAME, "({{.UserAttr}}={{.Username}})"])
+async def test_userfilter_restricts_logins_without_a_search_account(domain: Domain, test: str) -> None:
+    group = domain.add_group()
+    node = await domain.method(**_BINDS_BY_UPN, userfilter=f"(&{test}(memberOf={dn_of(group)}))")
+    await login(node, f"{domain.add_user(group)}.upn")
+    with pytest.raises(Unauthenticated):
+        await login(node, f"{domain.add_user()}.upn")
+
+
+@pytest.mark.parametrize("user_filter", ["", _BY_ACCOUNT_NAME])
+async def test_a_principal_name_does_not_log_in_as_the_owner_of_that_account_name(
+    domain: Domain, user_filter: str
+) -> None:
+    owner = domain.add_user()
+    other = domain.add_user()
+    domain.change(other, ldap3.MODIFY_REPLACE, "userPrincipalName", f"shared-{owner}@other.test")
+    domain.change(owner, ldap3.MODIFY_REPLACE, "sAMAccountName", f"shared-{owner}")
+    for base in (USERS, dn_of(owner)):
+        node = await domain.method(**_BINDS_BY_UPN | {"upndomain": "other.test"}, userfilter=user_filter, userdn=base)
+        await node.ask("update", "auth/ldap/config", {"groupdn": USERS})
+        await node.ask("update", f"auth/ldap/groups/{domain.add_group(owner)}", {"policies": "owner"})
+        if base == USERS:
+            assert (await login(node, f"shared-{owner}"))["policies"] == ["default"]
+        else:
+            with pytest.raises(Unauthenticated):
+                await login(node, f"shared-{owner}")
