@@ -9,7 +9,7 @@ from support.core_node import CoreNode
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 HOUR = 3600
-ADDRESS = "10.0.0.1"
+ADDRESS = "10.0.0.1:4000"
 NETWORK = ["10.0.0.0/24"]
 REJECTED = "rejected"
 APP = {"policies": ["app"]}
