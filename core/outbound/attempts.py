@@ -20,7 +20,7 @@ _TIMEOUT_S_MIN = 0.001
 
 
 class CircuitOpen(http.HttpError):
-    """The call was not attempted. It is a ConnectionError, so callers treat it like an unreachable server."""
+    """The endpoint's own calls have just failed. It is a ConnectionError, so it counts as unreachable."""
 
 
 class Attempt:
@@ -41,8 +41,8 @@ class Attempt:
     def __enter__(self) -> Self:
         caller = self._caller
         if caller.resources is not None:
-            path = caller.tenant.namespace + caller.tenant.mount
-            self._destination, began_s = caller.resources.destinations.begin(caller.mount_uuid, path, self._address)
+            destinations = caller.resources.destinations
+            self._destination, began_s = destinations.begin(caller.lane_key, caller.mount_path, self._address)
             if began_s is None:
                 raise CircuitOpen(f"{self._destination.last_error} repeatedly, so its circuit breaker is open")
             self._began_s = began_s
@@ -73,7 +73,7 @@ class Attempt:
         return outcome
 
 
-def is_caused_by(error: BaseException | None, kind: type[BaseException]) -> bool:
+def is_caused_by(error: BaseException | None, kind: type[BaseException] | tuple[type[BaseException], ...]) -> bool:
     """Return whether an error, or one that it has replaced, is of a class."""
     while error is not None and not isinstance(error, kind):
         error = error.__context__
@@ -87,8 +87,10 @@ def cap_timeout(timeout_s: float) -> float:
 
 def prefer_working(servers: Iterable[T], address_of: Callable[[T], str]) -> list[T]:
     """Return alternative servers in their order, except that those that recently kept a caller waiting come last."""
+    return sorted(servers, key=lambda server: is_avoided(address_of(server)))
+
+
+def is_avoided(address: str) -> bool:
+    """Return whether a server recently kept a caller of this lane waiting."""
     caller = current_caller()
-    if caller.resources is None:
-        return list(servers)
-    destinations = caller.resources.destinations
-    return sorted(servers, key=lambda server: destinations.is_avoided(caller.mount_uuid, address_of(server)))
+    return caller.resources is not None and caller.resources.destinations.is_avoided(caller.lane_key, address)

@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import NamedTuple
 
+from holdfast.core.outbound.lanes import LaneKey
 from holdfast.core.outbound.resources import Resources, resources
 from holdfast.core.shares.queue import NODE, Tenant
 
@@ -28,6 +29,16 @@ class Caller(NamedTuple):
     is_revocation: bool = False
     """Revocations have their own lanes, so requests for new credentials cannot delay them."""
     lane: str = ""
+
+    @property
+    def lane_key(self) -> LaneKey:
+        """Selects the concurrency limit and the breakers."""
+        return LaneKey(self.mount_uuid, self.lane, self.is_revocation)
+
+    @property
+    def mount_path(self) -> str:
+        """The mount's path, including its namespace."""
+        return self.tenant.namespace + self.tenant.mount
 
     def remaining_s(self) -> float:
         """Return the time until the deadline, which is negative afterwards."""
@@ -51,7 +62,7 @@ def calling_for(
 
 
 def in_lane(name: str) -> AbstractContextManager[None]:
-    """Give the calls in a `with` block their own concurrency limit, for a mount that has unrelated destinations."""
+    """Give the calls in a `with` block their own limit and breakers, for a mount that has unrelated destinations."""
     return _as_caller(current_caller()._replace(lane=name))
 
 

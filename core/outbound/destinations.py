@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 import structlog
 
 from holdfast.core.outbound.breaker import Breaker, State
+from holdfast.core.outbound.lanes import LaneKey
 
 PER_MOUNT_MAX = 256
 """How many destinations of a mount are tracked. The least recently used one is dropped first."""
@@ -66,7 +67,7 @@ class Outcome(enum.StrEnum):
 
 @dataclass(eq=False)
 class Destination:
-    """One server, as one mount sees it. Only `Destinations` changes it."""
+    """One server, as one lane of a mount sees it. Only `Destinations` changes it."""
 
     address: str
     mount_path: str = ""
@@ -83,7 +84,7 @@ class Destination:
 
 
 class Status(NamedTuple):
-    """A snapshot of a destination."""
+    """A snapshot of a server, over all lanes of a mount."""
 
     mount_uuid: str
     mount_path: str
@@ -98,13 +99,18 @@ class Status(NamedTuple):
 
 def merge_statuses(statuses: Iterable[Status]) -> list[Status]:
     """Combine the statuses from several processes. An idle process knows nothing of a later outage or recovery."""
+    return _merge(statuses, responses_close=True)
+
+
+def _merge(statuses: Iterable[Status], *, responses_close: bool) -> list[Status]:
+    """Return the latest state of each mount's servers. responses_close: a later response outweighs an open breaker."""
     merged: dict[tuple[str, str], Status] = {}
     for status in sorted(statuses, key=lambda status: status.observed_s):
         key = status.mount_uuid, status.address
         if (older := merged.get(key)) is None:
             merged[key] = status
             continue
-        stays_open = older.state is State.OPEN and status.state is State.FAILING
+        stays_open = older.state is State.OPEN and not (responses_close and status.state is State.HEALTHY)
         merged[key] = status._replace(
             state=State.OPEN if stays_open else status.state,
             in_flight=older.in_flight + status.in_flight,
@@ -115,24 +121,24 @@ def merge_statuses(statuses: Iterable[Status]) -> list[Status]:
 
 
 class Destinations:
-    """Tracks destinations by mount UUID and address, and logs when their breakers open and close."""
+    """Tracks destinations by lane and address, and logs when their breakers open and close."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self.clock = clock
         self.totals = dict.fromkeys(Outcome, 0)
         self._lock = threading.Lock()
-        self._mounts: dict[str, dict[str, Destination]] = {}
+        self._mounts: dict[str, dict[tuple[LaneKey, str], Destination]] = {}
         self._pruned_s = clock()
 
-    def begin(self, mount_uuid: str, mount_path: str, address: str) -> tuple[Destination, float | None]:
+    def begin(self, lane: LaneKey, mount_path: str, address: str) -> tuple[Destination, float | None]:
         """Return the destination and the start time of a call, which is None if the breaker rejects it."""
         with self._lock:
             now_s = self.clock()
             if now_s - self._pruned_s > RETENTION_S:
                 self._prune(now_s)
-            tracked = self._mounts.setdefault(mount_uuid, {})
-            destination = tracked.pop(address) if address in tracked else Destination(address)
-            tracked[address] = destination
+            tracked = self._mounts.setdefault(lane.mount_uuid, {})
+            destination = tracked.pop((lane, address), None) or Destination(address)
+            tracked[lane, address] = destination
             if len(tracked) > PER_MOUNT_MAX:
                 del tracked[next(iter(tracked))]
             destination.mount_path = mount_path
@@ -166,22 +172,22 @@ class Destinations:
                 destination.last_error = reason
             _log_state(destination, outcome, now_s)
 
-    def is_avoided(self, mount_uuid: str, address: str) -> bool:
-        """Return whether a mount should try its other servers first."""
+    def is_avoided(self, lane: LaneKey, address: str) -> bool:
+        """Return whether a lane should try its other servers first."""
         with self._lock:
-            destination = self._mounts.get(mount_uuid, {}).get(address)
+            destination = self._mounts.get(lane.mount_uuid, {}).get((lane, address))
             return destination is not None and destination.breaker.is_avoided(self.clock())
 
     def statuses(self) -> list[Status]:
-        """Return the status of every destination."""
+        """Return the status of each mount's servers. A server is open if the breaker of any lane is."""
         with self._lock:
             now_s = self.clock()
             self._prune(now_s)
-            return [
+            of_lanes = [
                 Status(
                     uuid,
                     each.mount_path,
-                    address,
+                    each.address,
                     each.breaker.state(now_s),
                     each.in_flight,
                     dict(each.outcomes),
@@ -189,8 +195,9 @@ class Destinations:
                     each.observed_s,
                 )
                 for uuid, tracked in self._mounts.items()
-                for address, each in tracked.items()
+                for each in tracked.values()
             ]
+        return _merge(of_lanes, responses_close=False)
 
     def _count(self, destination: Destination, outcome: Outcome) -> None:
         destination.outcomes[outcome] += 1
@@ -201,7 +208,7 @@ class Destinations:
         self._mounts = {
             uuid: recent
             for uuid, tracked in self._mounts.items()
-            if (recent := {address: each for address, each in tracked.items() if now_s - each.used_s < RETENTION_S})
+            if (recent := {key: each for key, each in tracked.items() if now_s - each.used_s < RETENTION_S})
         }
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterator
+from typing import NamedTuple
 from weakref import WeakValueDictionary
 
 from holdfast.core.shares.limit import Limit
@@ -11,6 +12,15 @@ from holdfast.core.shares.share import FairShare
 
 WAITING_MAX = 2048
 """The queue length of one lane."""
+
+
+class LaneKey(NamedTuple):
+    """What calls must have in common to share a concurrency limit and, at one address, a breaker."""
+
+    mount_uuid: str
+    name: str = ""
+    """May be a URL with a password, so it is never reported."""
+    is_revocation: bool = False
 
 
 class Lanes(Limit):

@@ -78,7 +78,7 @@ async def run_in_thread(function: Callable[..., T], /, *args: Any, continues: bo
     shared = resources()
     caller = current_caller()
     until = None if math.isinf(caller.expires_s) else loop.time() + caller.remaining_s()
-    lane = shared.lanes.lane((caller.mount_uuid, caller.lane, caller.is_revocation))
+    lane = shared.lanes.lane(caller.lane_key)
     watchdog = _Watchdog()
     with contextlib.ExitStack() as stack:
         for share in (lane, shared.threads):
@@ -127,6 +127,9 @@ class RequestThreads(NamedTuple):
 
 
 def _check_deadline() -> None:
-    """End a request after its deadline. Otherwise a client could trigger a fail-open setting with a short one."""
+    """End a request after its deadline. Otherwise a client could trigger a fail-open setting with a short one.
+
+    The error becomes Cancelled only above the handler, because a plugin may fall back on any Unavailable.
+    """
     if current_caller().remaining_s() <= 0:
         raise TimeoutError from None

@@ -13,6 +13,7 @@ from holdfast.core.outbound.destinations import (
     merge_statuses,
     url_address,
 )
+from holdfast.core.outbound.lanes import LaneKey
 
 
 def failed(times: int = 3, *, is_slow: bool = True) -> Breaker:
@@ -74,14 +75,14 @@ def test_a_flapping_destination_is_logged_once_per_interval() -> None:
     destinations = Destinations(lambda: 0)
     with capture_logs() as logs:
         for outcome in [*[Outcome.FAILED] * 5, Outcome.RESPONDED] * 3:
-            destinations.end(*destinations.begin("uuid", "auth/east/", "api:443"), outcome)
+            destinations.end(*destinations.begin(LaneKey("uuid"), "auth/east/", "api:443"), outcome)
     assert [line["event"] for line in logs] == ["circuit_breaker_open", "circuit_breaker_closed"]
 
 
 def test_tracked_destinations_are_bounded_and_expire() -> None:
     destinations = Destinations(lambda: 0)
     for port in range(PER_MOUNT_MAX + 1):
-        destinations.begin("uuid", "auth/east/", f"api:{port}")
+        destinations.begin(LaneKey("uuid"), "auth/east/", f"api:{port}")
     assert len(destinations.statuses()) == PER_MOUNT_MAX
     destinations.clock = lambda: RETENTION_S
     assert destinations.statuses() == []
@@ -97,7 +98,7 @@ def test_the_process_with_the_latest_call_decides_the_state_of_a_destination() -
     main, worker = Destinations(clock), Destinations(clock)
 
     def call(process: Destinations, outcome: Outcome) -> str:
-        process.end(*process.begin("uuid", "auth/m/", "api:443"), outcome)
+        process.end(*process.begin(LaneKey("uuid"), "auth/m/", "api:443"), outcome)
         (status,) = merge_statuses([*main.statuses(), *worker.statuses()])
         return status.state
 
