@@ -31,7 +31,7 @@ from holdfast.client.cache_watchers import TaskWatcher, ThreadWatcher
 from holdfast.client.results import KvSecret
 from holdfast.client.sync import Client
 from holdfast.common.clock import elapsed_s
-from holdfast.proto.errors import Overloaded, Unavailable
+from holdfast.proto.errors import Cancelled, Overloaded, Unavailable
 
 ENTRIES_MAX = 1000
 
@@ -126,6 +126,8 @@ class CachedKv:
             self._fetch(key, generation, flight)
         try:
             return own(flight.result())
+        except Cancelled:  # which is no reason to return an old value
+            raise
         except _UNAVAILABLE:
             with self._lock:
                 self._check_token()
@@ -149,7 +151,7 @@ class CachedKv:
             return
         except BaseException:  # only this thread was interrupted; release the waiters
             self._end_flight(key, generation)
-            flight.set_exception(Unavailable("the request was interrupted: retry"))
+            flight.set_exception(Cancelled("the request was interrupted: retry"))
             raise
         with self._lock:
             self._check_token()

@@ -17,7 +17,11 @@
     │   ├── Sealed             this node is sealed
     │   ├── NoLeader           no leader is currently known
     │   ├── NotLeader          another node is the leader (internal)
-    │   └── AuditFailed        no audit device recorded the entry
+    │   ├── AuditFailed        no audit device recorded the entry
+    │   ├── Unreachable        another server is down, fails or throttles
+    │   ├── Rejected           it refused the call, or its response is unusable
+    │   ├── NotAttempted       this node could not make the call
+    │   └── Cancelled          the caller stopped waiting
     ├── Overloaded             a queue is full or a limit is reached        RESOURCE_EXHAUSTED   429
     │   └── NoSpace            not enough disk space                                             507
     ├── OutcomeUnknown         a write may or may not have been applied     DEADLINE_EXCEEDED    504
@@ -26,6 +30,8 @@
         ├── Corruption         stored data is corrupt
         ├── Diverged           a replica's history differs from the leader's
         └── StorageFailed      a disk write or sync failed
+
+The last four subclasses of Unavailable share its wire reason, so another process receives a plain Unavailable.
 
 A message says what happened, why, and what to do next. It never contains a secret, a secret's name, a token, a key
 share or a key. Handle errors by class, not by message text.
@@ -200,6 +206,25 @@ class AuditFailed(Unavailable):
     default_retry_after_ms = 1000
 
 
+class Unreachable(Unavailable):
+    """Another server did not respond, reported its own failure or throttled the call, or its circuit breaker is open.
+
+    This is the error that may start a fallback.
+    """
+
+
+class Rejected(Unavailable):
+    """Another server refused the call or its credentials, or its response or certificate cannot be accepted."""
+
+
+class NotAttempted(Unavailable):
+    """This node could not make a call, for example without a library or credentials. The server may be healthy."""
+
+
+class Cancelled(Unavailable):
+    """The wait for a result ended early, for example at the request's deadline. The server may be healthy."""
+
+
 class Overloaded(HoldfastError):
     """A queue is full or a limit is reached; nothing was changed. Back off for at least `retry_after_ms`."""
 
@@ -270,7 +295,8 @@ Authentication, seal and internal errors prove nothing, because they are raised 
 def _tree(root: type[HoldfastError]) -> dict[str, type[HoldfastError]]:
     table = {root.reason: root}
     for child in root.__subclasses__():
-        table.update(_tree(child))
+        if child.reason != root.reason:
+            table.update(_tree(child))
     return table
 
 

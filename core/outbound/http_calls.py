@@ -7,7 +7,6 @@ import ssl
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from http.client import InvalidURL
 from urllib.parse import urlsplit
 
 from holdfast.common import http
@@ -15,6 +14,7 @@ from holdfast.common.proxy import Proxy
 from holdfast.core.outbound import attempts
 from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.destinations import Outcome, url_address
+from holdfast.core.outbound.failures import is_malformed_request
 from holdfast.core.outbound.pools import PooledConnection, PoolKey
 
 _PUBLIC_HEADERS = frozenset(("accept", "content-type", "user-agent"))
@@ -103,6 +103,5 @@ def _classify(error: Exception) -> Outcome:
         return Outcome.RESPONDED
     if isinstance(error, http.TimedOut):
         return Outcome.TIMED_OUT
-    cause = error.__context__
-    is_malformed = isinstance(cause, ValueError | InvalidURL) and not isinstance(cause, OSError)  # by a client's token
-    return Outcome.FAILED if isinstance(error, http.HttpError) and not is_malformed else Outcome.ABANDONED
+    is_transport = isinstance(error, http.HttpError) and not is_malformed_request(error)
+    return Outcome.FAILED if is_transport else Outcome.ABANDONED

@@ -136,7 +136,7 @@ class Dispatcher:
                 except NotLeader:
                     pass
                 except Unavailable as error:
-                    if call.request.forwarded_by and type(error) is Unavailable:
+                    if call.request.forwarded_by and error.reason == Unavailable.reason:
                         error.details[_REJECTED_BY] = node_id
                     raise
             elif (leader_id := self.intake.consensus.leader_id()) == node_id:

@@ -10,8 +10,9 @@ FAILED_IN = "failed_in"
 
 
 def attribute_to_mount(error: HoldfastError, admitted: Admitted) -> None:
-    """Mark an error of a handler or a side effect. The subclasses describe the cluster, so they are not marked."""
-    if admitted.context.like_vault and admitted.route.mount and type(error) in (Unavailable, FailedPrecondition):
+    """Mark an error of a handler or a side effect. Other reasons describe the cluster, so they are not marked."""
+    is_of_plugin = error.reason == Unavailable.reason or type(error) is FailedPrecondition
+    if admitted.context.like_vault and admitted.route.mount and is_of_plugin:
         error.details[FAILED_IN] = admitted.route.mount_type
 
 

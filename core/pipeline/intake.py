@@ -25,7 +25,7 @@ from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.hooks import Hooks
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Consistency, Request, Response
-from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, NotLeader, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import AuditFailed, Cancelled, Fatal, HoldfastError, NotLeader, OutcomeUnknown
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 
@@ -143,7 +143,7 @@ class Intake:
         return result
 
     async def within_deadline(self, call: Call, work: Coroutine[Any, Any, T]) -> T:
-        """Await `work`. At the deadline, raise OutcomeUnknown if a proposal is in flight, and otherwise Unavailable."""
+        """Await `work`. At the deadline, raise OutcomeUnknown if a proposal is in flight, and otherwise Cancelled."""
         try:
             return await call.deadline.within(work, self.consensus.overdue, self.alarms)
         except TimeoutError:
@@ -151,7 +151,7 @@ class Intake:
                 raise OutcomeUnknown(
                     "the deadline passed while the write was in progress: retry with the same request id"
                 ) from None
-            raise Unavailable(EXPIRED) from None
+            raise Cancelled(EXPIRED) from None
 
 
 async def audit_error(call: Call, error: HoldfastError) -> None:

@@ -42,7 +42,15 @@ from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEf
 from holdfast.core.request import NewLease, Response, SideEffect
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.shares.share import FairShare
-from holdfast.proto.errors import Corruption, FailedPrecondition, Fatal, HoldfastError, Inconsistent, Unavailable
+from holdfast.proto.errors import (
+    Corruption,
+    FailedPrecondition,
+    Fatal,
+    HoldfastError,
+    Inconsistent,
+    Unavailable,
+    Unreachable,
+)
 from holdfast.storage.transaction import Transaction
 
 SIDE_EFFECTS_MAX = 1024
@@ -188,7 +196,7 @@ class SideEffectRunner:
             raise
         except TimeoutError:
             problem = "TimeoutError"
-            raise Unavailable("this mount's external system timed out: check that it is reachable") from None
+            raise Unreachable("this mount's external system timed out: check that it is reachable") from None
         except Exception as error:  # noqa: BLE001  (whatever it is, it is the engine's failure)
             # Omit the message and the traceback, which may contain secrets.
             problem = type(error).__name__

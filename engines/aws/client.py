@@ -27,11 +27,12 @@ from holdfast.common.insecure import url_risks
 from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import url_address
+from holdfast.core.outbound.failures import transport_error
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
-from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable, Unreachable
 
 _CONNECT_S, _READ_S = 5, 10
 
@@ -388,10 +389,10 @@ def _send(client: Any, operation: str, **arguments: Any) -> Any:
         ) from None
     except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError, exceptions.ProxyConnectionError):
         raise NothingDone(
-            Unavailable("AWS cannot be reached: check the node's network and the endpoints in config/root")
+            Unreachable("AWS cannot be reached: check the node's network and the endpoints in config/root")
         ) from None
     except exceptions.BotoCoreError as error:
-        raise Unavailable(f"AWS did not respond ({describe_failure(error)}): retry") from None
+        raise transport_error(error, f"AWS did not respond ({describe_failure(error)}): retry") from None
 
 
 def _translate_error(code: str, status: int = 400) -> Exception:
@@ -399,7 +400,7 @@ def _translate_error(code: str, status: int = 400) -> Exception:
     if code in _THROTTLED or status == 429:
         return NothingDone(Overloaded("AWS is throttling requests: retry in a moment"))
     if code in _FAILED or status >= 500:
-        return Unavailable(f"AWS is temporarily unavailable ({safe_code}): retry later")
+        return Unreachable(f"AWS is temporarily unavailable ({safe_code}): retry later")
     return _AwsRejected(safe_code)
 
 

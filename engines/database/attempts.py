@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from holdfast.core.outbound.attempts import Attempt, CircuitOpen, is_caused_by
 from holdfast.core.outbound.destinations import Outcome
 from holdfast.core.plugin.side_effects import NothingDone
-from holdfast.proto.errors import Overloaded, Unavailable
+from holdfast.proto.errors import Overloaded, Unavailable, Unreachable
 
 PATIENCE_S = 3.0
 """How long a login must have waited before its timeout counts against the database."""
@@ -33,4 +33,4 @@ def login_attempt(address: str, timeout: type[Exception] = TimeoutError) -> Iter
             yield
     except CircuitOpen as error:
         problem = f"the database cannot be reached ({error}): check its address and that the server is running"
-        raise NothingDone(Unavailable(problem)) from None
+        raise NothingDone(Unreachable(problem)) from None

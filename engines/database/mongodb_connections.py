@@ -30,7 +30,7 @@ from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.mongodb_statements import ADMIN, check_database
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unreachable
 
 Client = pymongo.MongoClient[dict[str, Any]]
 
@@ -229,7 +229,7 @@ def _connection_error(error: Exception) -> HoldfastError:
             "the connection settings cannot be used: check the credentials, options and DNS records of connection_url,"
             " and the server's version"
         )
-    return Unavailable(
+    return Unreachable(
         f"the database cannot be reached ({type(error).__name__}): check the address in connection_url, the TLS"
         " settings and tls_ca, and that the server has a primary"
     )

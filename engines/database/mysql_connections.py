@@ -19,7 +19,7 @@ from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDo
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.tls import load_client_certificate
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unreachable
 
 _DSN = re.compile(
     r"(?P<user>[^:]*):(?P<password>.*)@(?:tcp[46]?)?\((?P<address>[^()]+)\)/(?P<database>[^?]*)(?:\?(?P<more>.*))?"
@@ -174,7 +174,7 @@ def _connection_error(error: Exception) -> HoldfastError:
         )
     if number and not CR.CR_ERROR_FIRST <= number < 3000 and number not in (1040, 1053):  # 1040, 1053: full, stopping
         return FailedPrecondition(f"the database rejected the connection (error {number}): check connection_url")
-    return Unavailable(
+    return Unreachable(
         f"the database cannot be reached ({type(error).__name__}): check the address in connection_url and that the"
         " server is running"
     )

@@ -24,7 +24,14 @@ from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Overloaded, Unavailable
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    HoldfastError,
+    InvalidArgument,
+    Overloaded,
+    Unavailable,
+    Unreachable,
+)
 
 _PLACEHOLDER_TOKENS = {USERNAME: "holdfast-username", PASSWORD: "holdfast-password"}
 """Tokens that replace the placeholders while libpq parses a URL, so that the real values need no escaping."""
@@ -290,7 +297,7 @@ def connection_error(error: Any) -> HoldfastError:
     """Translate an error of the library without quoting the URL."""
     text = str(error)
     if isinstance(error, errors.ConnectionTimeout):
-        return Unavailable("the database does not respond: check the host and port in connection_url, and the firewall")
+        return Unreachable("the database does not respond: check the host and port in connection_url, and the firewall")
     reason = next((f" ({reason})" for reason in _TLS_REASONS if reason in text), "")
     if reason or "SSL" in text:
         return FailedPrecondition(
@@ -300,6 +307,6 @@ def connection_error(error: Any) -> HoldfastError:
         return FailedPrecondition("the database rejected the username or password")
     if "FATAL" in text:
         return FailedPrecondition("the database rejected the connection: check its log and connection_url")
-    return Unavailable(
+    return Unreachable(
         "the database cannot be reached: check the host and port in connection_url and that the server is running"
     )

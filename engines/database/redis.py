@@ -27,7 +27,7 @@ from holdfast.engines.database.driver_parameters import REDIS, parse_settings
 from holdfast.engines.database.records import Config
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.engines.database.users import NewUser
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable, Unreachable
 
 _DEFAULT_RULES = ("~*", "+@read")
 
@@ -242,7 +242,7 @@ def _has_other_nodes(connection: Any) -> bool:
     except redis.ResponseError:  # INFO is not a required permission
         return False
     except _FAILURES:
-        raise Unavailable(_CONNECTION_LOST) from None
+        raise Unreachable(_CONNECTION_LOST) from None
     return isinstance(info, bytes) and _OTHER_NODES.search(info) is not None
 
 
@@ -265,7 +265,7 @@ def _save(connection: _Connection) -> HoldfastError | None:
                 " to be read-only and contains no dynamic user, add -acl|save to the connection's user"
             )
     except _FAILURES:
-        failure = Unavailable(_CONNECTION_LOST)
+        failure = Unreachable(_CONNECTION_LOST)
     else:
         return None
     remedy = "to keep changes across a restart, make the ACL file writable and grant +acl|save to the engine's user"
@@ -312,7 +312,7 @@ def _acl(connection: Any, until: Deadline, subcommand: str, *arguments: str) -> 
     except redis.ResponseError:
         remedy = "check the role's ACL rules, and that the server offers the ACL command"
     except _FAILURES:
-        raise Unavailable(_CONNECTION_LOST) from None
+        raise Unreachable(_CONNECTION_LOST) from None
     raise NothingDone(FailedPrecondition(f"the database rejected ACL {subcommand}: {remedy}"))
 
 
@@ -345,5 +345,5 @@ def _log_in(connection: Any) -> bool:
             problem = f"the TLS handshake with the database failed ({reason}): check ca_cert and tls_certificate_key"
             raise NothingDone(FailedPrecondition(problem)) from None
         problem = f"the database cannot be reached ({type(error).__name__}): check host, port and tls"
-        raise NothingDone(Unavailable(problem)) from None
+        raise NothingDone(Unreachable(problem)) from None
     return True

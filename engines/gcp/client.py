@@ -22,7 +22,7 @@ from holdfast.core.plugin.helpers.http_json import JsonResponse, RequestRejected
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials, certificate_fingerprint, grant, project_of
-from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Rejected, Unavailable
 
 DEFAULT_SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 """The scope that the engine itself needs, and that tokens have by default."""
@@ -69,7 +69,7 @@ class GoogleClient:
         server = Server(_NAME, credentials.token_uri)
         response = server.ask("POST", "", body, until=until, content_type="application/x-www-form-urlencoded").data
         if not isinstance(response, dict) or not isinstance(response.get("access_token"), str):
-            raise Unavailable("Google Cloud returned no access token: check token_uri in the credentials")
+            raise Rejected("Google Cloud returned no access token: check token_uri in the credentials")
         return response
 
     def token_of(

@@ -17,7 +17,7 @@ from holdfast.core.plugin.helpers.kubernetes_pod import own_api_server, read_pod
 from holdfast.core.plugin.helpers.label_selectors import matches_selector
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, in_order
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
 
 ROLE, CLUSTER_ROLE = "Role", "ClusterRole"
 
@@ -103,7 +103,7 @@ class KubernetesClient:
             path = f"{_service_accounts_path(account)}{quoted(account.name)}/token"
             status = server.ask("POST", path, {"spec": spec}, until=until).data.get("status") or {}
             if not status.get("token"):
-                raise Unavailable("the Kubernetes API server returned no token")
+                raise Rejected("the Kubernetes API server returned no token")
             tokens.append(str(status["token"]))
 
         in_order(

@@ -12,12 +12,13 @@ from functools import partial
 from typing import Any
 
 from holdfast.common.tls import describe_failure
+from holdfast.core.outbound.failures import transport_error
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.helpers.ldap import connected
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotAttempted, Unreachable
 
 _TIMEOUT_S = 10
 """The maximum timeout for one server, which leaves time to try the next URL."""
@@ -179,7 +180,7 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
             )
         ) from None
     enforce_before_connecting(config.risks())
-    failure: HoldfastError = Unavailable("no directory URL is configured")
+    failure: HoldfastError = NotAttempted("no directory URL is configured")
     for url in config.preferred_urls():
         for password in config.passwords:
             with ExitStack() as stack:
@@ -189,9 +190,10 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
                     failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
                     continue
                 except (exceptions.LDAPException, OSError) as error:
-                    failure = Unavailable(
+                    failure = transport_error(
+                        error,
                         f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
-                        " server is running"
+                        " server is running",
                     )
                     break
                 yield connection
@@ -230,4 +232,4 @@ def _translate_errors() -> Iterator[None]:
         code = str(error.description or "")
         raise _LdapRejected(code if code.isalnum() else "an unknown result") from None
     except (exceptions.LDAPException, OSError) as error:
-        raise Unavailable(f"the directory did not respond ({type(error).__name__}): check that it is healthy") from None
+        raise Unreachable(f"the directory did not respond ({type(error).__name__}): check that it is healthy") from None

@@ -17,8 +17,9 @@ from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
 from holdfast.core.outbound import http_calls
+from holdfast.core.outbound.failures import status_error, transport_error
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Rejected
 
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
@@ -155,16 +156,16 @@ class Server:
         except (ValueError, RecursionError):
             if status in taken:
                 return JsonResponse(status, None)
-            raise Unavailable(f"{self.name} returned a response that is not JSON: check its URL") from None
+            raise Rejected(f"{self.name} returned a response that is not JSON: check its URL") from None
 
     def _failure(self, error: http.HttpError) -> Exception:
         if error.was_sent:
-            return Unavailable(f"{self.name} did not respond ({error}): check that it is healthy")
+            return transport_error(error, f"{self.name} did not respond ({error}): check that it is healthy")
         if isinstance(error, http.UntrustedCertificate):
             problem = f"has a certificate that is not trusted ({error}): check the configured CA certificate"
         else:
             problem = f"cannot be reached ({error}): check its URL and that it is running"
-        return NothingDone(Unavailable(f"{self.name} {problem}"))
+        return NothingDone(transport_error(error, f"{self.name} {problem}"))
 
     def _rejection(self, status: int) -> Exception:
         if status in (401, 403):
@@ -176,7 +177,7 @@ class Server:
                 ),
             )
         if status == 429 or status >= 500 or status < 400:
-            return Unavailable(f"{self.name} returned HTTP status {status}: retry later")
+            return status_error(status, f"{self.name} returned HTTP status {status}: retry later")
         return RequestRejected(
             status,
             FailedPrecondition(f"{self.name} rejected the request (HTTP status {status}): check the role"),

@@ -6,7 +6,7 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.destinations import url_address
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint, connected
 from holdfast.core.plugin.side_effects import Deadline
-from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.proto.errors import FailedPrecondition, NotAttempted, Unreachable
 
 
 def try_servers(endpoint: LdapEndpoint, user: str, password: str, until: Deadline) -> None:
@@ -14,7 +14,7 @@ def try_servers(endpoint: LdapEndpoint, user: str, password: str, until: Deadlin
     try:
         from ldap3.core.exceptions import LDAPException, LDAPOperationResult
     except ImportError:
-        raise Unavailable("ldap3 is not installed on this node: run pip install 'holdfast-secrets[ldap]'") from None
+        raise NotAttempted("ldap3 is not installed on this node: run pip install 'holdfast-secrets[ldap]'") from None
     account = {"user": user, "password": password.encode()} if user and password else {}
     urls = endpoint.urls()
     timeout_s = max(1, int(until.remaining_s() / (len(urls) + 1)))
@@ -31,4 +31,4 @@ def try_servers(endpoint: LdapEndpoint, user: str, password: str, until: Deadlin
                 raise FailedPrecondition(f"{url_address(url)} {verb} binddn and bindpass: check its log") from None
             unreachable.append(f"{url_address(url)} ({describe_failure(error)})")
     if unreachable:
-        raise Unavailable(f"the directory cannot be reached at {', '.join(unreachable)}: check url and the firewall")
+        raise Unreachable(f"the directory cannot be reached at {', '.join(unreachable)}: check url and the firewall")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
@@ -19,7 +20,9 @@ from holdfast.common import http
 from holdfast.common.google_credentials import parse_credentials
 from holdfast.common.proxy import Proxy, node_proxy
 from holdfast.core.outbound import http_calls
-from holdfast.proto.errors import Unavailable
+from holdfast.core.outbound.attempts import is_caused_by
+from holdfast.core.outbound.failures import is_outage, status_error, transport_error
+from holdfast.proto.errors import NotAttempted, Rejected, Unreachable
 
 GOOGLE_URL = "http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token"
 AZURE_URL = "http://169.254.169.254/metadata/identity/oauth2/token"
@@ -44,17 +47,16 @@ def google_token(scopes: Sequence[str], now_s: int, subject: str = "") -> str:
         url = str(credentials.get("token_uri") or _GOOGLE_TOKEN_URL)
         form = urlencode(_google_grant(credentials, url, scopes, now_s, subject)).encode()
     except (OSError, ValueError, LookupError, TypeError, AttributeError, jwt.PyJWTError):
-        raise Unavailable(  # not chained: the cause may quote the key
+        raise NotAttempted(  # not chained: the cause may quote the key
             "the node's Google credentials file (GOOGLE_APPLICATION_CREDENTIALS, or gcloud's) is unreadable, or is not"
             " of the type service_account, authorized_user, external_account or impersonated_service_account:"
             " correct it, or write credentials to config"
         ) from None
-    if (token := _request_token("POST", url, _FORM, form, node_proxy())) is None:
-        raise Unavailable(
-            "Google Cloud returned no token for the node's credentials file: check that its key is valid and that the"
-            " node can reach Google, or write credentials to config"
-        )
-    return token
+    problem = (
+        "Google Cloud returned no token for the node's credentials file: check that its key is valid and that the"
+        " node can reach Google, or write credentials to config"
+    )
+    return _request_token(problem, url, _FORM, form, node_proxy())
 
 
 def _google_sdk_token(info: Mapping[str, Any], scopes: Sequence[str]) -> str:
@@ -62,17 +64,19 @@ def _google_sdk_token(info: Mapping[str, Any], scopes: Sequence[str]) -> str:
     try:
         from google.auth.exceptions import GoogleAuthError
     except ImportError:
-        raise Unavailable(
+        raise NotAttempted(
             "the node's Google credentials file needs Google's SDK: pip install 'holdfast-secrets[gcp]'"
         ) from None
     credentials = parse_credentials(info).with_scopes(list(scopes))
     try:
         credentials.refresh(_send_for_sdk)
     except (GoogleAuthError, http.HttpError) as error:
-        raise Unavailable(  # not chained: the cause may quote a token
+        problem = (
             f"Google Cloud returned no token for the node's credentials file ({type(error).__name__}): check its"
             " credential source and that the node can reach Google, or write credentials to config"
-        ) from None
+        )
+        failure = transport_error(error, problem) if is_caused_by(error, http.HttpError) else Rejected(problem)
+        raise failure from None  # not chained: the cause may quote a token
     return str(credentials.token)
 
 
@@ -90,6 +94,10 @@ def _send_for_sdk(
     response = http_calls.request(
         method, url, limits=_LIMITS, headers=headers or {}, body=body, proxy=proxy, is_repeatable=True
     )
+    if is_outage(response.status):  # the SDK's error would not have the status
+        raise Unreachable(
+            f"the token exchange for the node's credentials file got HTTP status {response.status}: retry"
+        )
     return _SdkResponse(response.status, response.headers, response.body)
 
 
@@ -139,37 +147,38 @@ def _azure_federated_token(token_file: Path, resource: str, client_id: str) -> s
             "scope": f"{resource.rstrip('/')}/.default",
         }
     except (OSError, ValueError, KeyError):
-        raise Unavailable(
+        raise NotAttempted(
             "the node's AZURE_FEDERATED_TOKEN_FILE is unreadable, or its AZURE_TENANT_ID is not set: correct that, or"
             " write credentials to config"
         ) from None
     authority = os.environ.get("AZURE_AUTHORITY_HOST") or "login.microsoftonline.com"
     url = f"https://{authority.removeprefix('https://').rstrip('/')}/{tenant}/oauth2/v2.0/token"
-    if (token := _request_token("POST", url, _FORM, urlencode(grant).encode(), node_proxy())) is None:
-        raise Unavailable(
-            "Azure returned no token for the node's AZURE_FEDERATED_TOKEN_FILE: check AZURE_CLIENT_ID and its federated"
-            " credential, and that the node can reach Azure"
-        )
-    return token
+    problem = (
+        "Azure returned no token for the node's AZURE_FEDERATED_TOKEN_FILE: check AZURE_CLIENT_ID and its federated"
+        " credential, and that the node can reach Azure"
+    )
+    return _request_token(problem, url, _FORM, urlencode(grant).encode(), node_proxy())
 
 
 def _request_token(
-    method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, proxy: Proxy | None = None
-) -> str | None:
+    problem: str, url: str, headers: Mapping[str, str], body: bytes | None = None, proxy: Proxy | None = None
+) -> str:
+    """GET a token, or POST `body` for one. problem: the message of any error."""
     try:
         response = http_calls.request(
-            method, url, limits=_LIMITS, headers=headers, body=body, proxy=proxy, is_repeatable=True
+            "POST" if body else "GET", url, limits=_LIMITS, headers=headers, body=body, proxy=proxy, is_repeatable=True
         )
-        token = json.loads(response.body)["access_token"] if response.status == 200 else None
-    except (http.HttpError, ValueError, KeyError, TypeError):
-        return None
-    return token if isinstance(token, str) else None
+    except http.HttpError as error:
+        raise transport_error(error, problem) from None
+    with suppress(ValueError, KeyError, TypeError):
+        if response.status == 200 and isinstance(token := json.loads(response.body)["access_token"], str):
+            return token
+    raise status_error(response.status, problem)
 
 
 def _metadata_token(cloud: str, url: str, query: Mapping[str, str], headers: Mapping[str, str]) -> str:
-    if (token := _request_token("GET", f"{url}?{urlencode(query)}", headers)) is None:
-        raise Unavailable(
-            f"no credentials are configured, and the metadata service of {cloud} gave this node no token: write"
-            " credentials to config, or give the node's machine an identity"
-        )
-    return token
+    problem = (
+        f"no credentials are configured, and the metadata service of {cloud} gave this node no token: write"
+        " credentials to config, or give the node's machine an identity"
+    )
+    return _request_token(problem, f"{url}?{urlencode(query)}", headers)
