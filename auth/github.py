@@ -42,7 +42,7 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
 
 PAGES_MAX = 25
 """The number of pages, of 100 organizations or teams each, that are read at most."""
@@ -232,7 +232,7 @@ def member(base_url: str, organization: int, token: str) -> Member | None:
         names = {user_team for name in spelled for user_team in (name.lower(), name)}
         return Member(str(who["login"]), tuple(sorted(names)), int(who["id"]))
     except (KeyError, TypeError, ValueError):
-        raise Unavailable(f"{_WHO} returned an unexpected response: check base_url") from None
+        raise Rejected(f"{_WHO} returned an unexpected response: check base_url") from None
 
 
 def _get_all_pages(url: str, token: str) -> Sequence[Any] | None:
@@ -260,7 +260,7 @@ def _get(url: str, token: str) -> Any:
     try:
         return None if response is None else json.loads(response)
     except (ValueError, RecursionError):
-        raise Unavailable(f"{_WHO} returned a response that is not JSON") from None
+        raise Rejected(f"{_WHO} returned a response that is not JSON") from None
 
 
 def organization_id(base_url: str, name: str) -> int:

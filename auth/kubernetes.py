@@ -45,7 +45,7 @@ from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selec
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.probes import Probe
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unavailable
 
 _REJECTED = "the service account token is invalid or expired, or the role does not accept it"
 
@@ -232,7 +232,7 @@ def _review(config: Config, token: str, audience: str) -> tuple[str, str, tuple[
     if not config.disable_local_ca_jwt:
         ca_pem, pod_token = read_pod_credentials(host, ca_pem)
     if pod_token and not config.token_reviewer_jwt:
-        with contextlib.suppress(Unavailable):  # the pod may lack the permission that the clients have
+        with contextlib.suppress(Rejected):  # the pod may lack the permission that the clients have
             return ca_pem, pod_token, reviewed(host, ca_pem, pod_token, token, audience)
     reviewer = config.token_reviewer_jwt or token
     return ca_pem, reviewer, reviewed(host, ca_pem, reviewer, token, audience)
@@ -295,7 +295,7 @@ def _read_metadata(host: str, ca_pem: str, reviewer: str, path: str, field: str)
     try:
         return msgspec.convert(document["metadata"].get(field) or {}, dict[str, str])
     except (KeyError, AttributeError, msgspec.ValidationError):
-        raise Unavailable(f"{_WHO} returned malformed {field}") from None
+        raise Rejected(f"{_WHO} returned malformed {field}") from None
 
 
 def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:

@@ -38,7 +38,7 @@ from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
 
 ATTEMPTS = 2
 """How many times a request is sent, because UDP datagrams can be lost."""
@@ -162,7 +162,7 @@ def accepted(server: Server, name: str, password: str) -> str:
         from pyrad.client import Client, Timeout
         from pyrad.dictionary import Dictionary
     except ImportError:
-        raise Unavailable(
+        raise NotAttempted(
             "RADIUS logins need an optional library: pip install 'holdfast-secrets[radius]' on every node"
         ) from None
 
@@ -190,12 +190,12 @@ def accepted(server: Server, name: str, password: str) -> str:
             attempt.may_wait_for_user = True
             response = client.SendPacket(request)
     except Timeout:
-        raise Unavailable(
+        raise Unreachable(
             "the RADIUS server sent no valid response: check host, port and secret, and that it signs its"
             " responses (Message-Authenticator)"
         ) from None
     except OSError as error:
-        raise Unavailable(f"the RADIUS server cannot be reached: {type(error).__name__}") from None
+        raise Unreachable(f"the RADIUS server cannot be reached: {type(error).__name__}") from None
     finally:
         client._CloseSocket()  # noqa: SLF001  (there is no other way)
     if response.code != packet.AccessAccept:

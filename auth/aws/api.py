@@ -17,19 +17,18 @@ from holdfast.auth.aws import principals
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common import http, insecure
 from holdfast.common.tls import describe_failure
+from holdfast.core.outbound.failures import is_outage, transport_error
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.proto.errors import FailedPrecondition, NotAttempted, Rejected, Unreachable
 
 T = TypeVar("T")
 
 TIMEOUT_S = 5
 
-_TRANSIENT = ("Throttling", "ThrottlingException", "RequestLimitExceeded", "RequestExpired", "ExpiredToken")
-"""AWS error codes that have status 400 but do not mean that the instance or principal is unknown.
-
-They raise Unavailable instead of rejecting the login.
-"""
+_THROTTLED = ("Throttling", "ThrottlingException", "RequestLimitExceeded")
+_EXPIRED = ("RequestExpired", "ExpiredToken")
+"""AWS error codes that have status 400 but do not mean that the instance or principal is unknown."""
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -145,23 +144,38 @@ def delete_access_key(access: Access, key_id: str, until: Deadline) -> None:
     try:
         _call_aws(access, delete, "")
     except LoginRejected:
-        raise Unavailable("IAM rejected the deletion of the previous access key") from None
+        raise Rejected("IAM rejected the deletion of the previous access key") from None
 
 
 def _call_aws(access: Access, find: Callable[[Any], T], unknown: str) -> T:
     client, errors = _client(access)
+    from botocore.parsers import ResponseParserError
+
     try:
         return find(client)
     except errors.ClientError as error:
         code = str(error.response.get("Error", {}).get("Code", ""))
-        if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 404) and code not in _TRANSIENT:
+        if code in _THROTTLED:
+            raise Unreachable(f"{access.service} is throttling requests ({code}): retry later") from None
+        if error.response.get("ResponseMetadata", {}).get("HTTPStatusCode") in (400, 404) and code not in _EXPIRED:
             raise LoginRejected(unknown) from None
         said = code if re.fullmatch(r"[A-Za-z.]{1,64}", code) else "unknown error"
-        raise Unavailable(
-            f"{access.service} returned an error ({said}): check the credentials in config/client"
-        ) from None
-    except (errors.BotoCoreError, KeyError) as error:
-        raise Unavailable(f"{access.service} cannot be reached: {describe_failure(error)}") from None
+        raise Rejected(f"{access.service} returned an error ({said}): check the credentials in config/client") from None
+    except (errors.ConnectionError, errors.HTTPClientError) as error:
+        raise transport_error(error, f"{access.service} cannot be reached: {describe_failure(error)}") from None
+    except errors.BotoCoreError as error:
+        raise NotAttempted(f"{access.service} cannot be called ({type(error).__name__}): check config/client") from None
+    except (ResponseParserError, KeyError):
+        raise Rejected(f"{access.service} returned an unexpected response: check config/client") from None
+
+
+def _send(session: Any, request: Any, **event: Any) -> Any:
+    """Send botocore's request. An outage is detected here, because botocore cannot parse a proxy's error page."""
+    limits = http.Limits(3 * TIMEOUT_S, aws_transport.BYTES_MAX, TIMEOUT_S)
+    response = aws_transport.send(session, limits, lambda: None, request, **event)
+    if is_outage(response.status_code):
+        raise Unreachable(f"AWS returned HTTP status {response.status_code}: retry later")
+    return response
 
 
 @functools.lru_cache(maxsize=16)
@@ -172,7 +186,7 @@ def _client(access: Access) -> tuple[Any, Any]:
         from botocore.credentials import AssumeRoleCredentialFetcher, Credentials, DeferredRefreshableCredentials
         from botocore.session import Session
     except ImportError:
-        raise Unavailable(
+        raise NotAttempted(
             "EC2 and IAM lookups need an optional library: pip install 'holdfast-secrets[aws]' on every node"
         ) from None
     settings = Config(
@@ -186,9 +200,8 @@ def _client(access: Access) -> tuple[Any, Any]:
     except exceptions.BotoCoreError:
         key = None
     if key is None:
-        raise Unavailable("the node has no AWS credentials: write access_key and secret_key to config/client")
-    limits = http.Limits(3 * TIMEOUT_S, aws_transport.BYTES_MAX, TIMEOUT_S)
-    session.register("before-send", functools.partial(aws_transport.send, session, limits, lambda: None))
+        raise NotAttempted("the node has no AWS credentials: write access_key and secret_key to config/client")
+    session.register("before-send", functools.partial(_send, session))
     create = functools.partial(session.create_client, region_name=access.region, config=settings)
     if access.assumed is not None:
         role, external_id, endpoint, region = access.assumed

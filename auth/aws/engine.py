@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -32,6 +31,7 @@ from holdfast.auth.common.roles import Roles
 from holdfast.common import insecure
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.destinations import url_address
+from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -178,7 +178,7 @@ class AwsMethod:
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded identity against the current role, and an
-        instance's current state if EC2 responds.
+        instance's current state unless AWS is unreachable.
         """
         role = await _ROLES.load(view, metadata.get("role", ""))
         if role is None or role.auth_type != metadata.get("auth_type"):
@@ -197,8 +197,11 @@ class AwsMethod:
             tag = metadata.get(_TAG, "")
             if "instance_id" in metadata:
                 where = metadata["instance_id"], metadata["region"], metadata["account_id"]
-                with suppress(Unavailable):  # an outage must not end tokens
-                    tag = (await _fetch_running_instance(ctx, view, role, *where)).tags.get(role.role_tag, "")
+                effect = f"renewals skip checks of instances in {metadata['region']}"
+                with Fallback(f"role/{metadata['role']}", effect).if_unreachable():  # an outage must not end tokens
+                    instance = await _describe_instance(ctx, view, role, *where)
+                    tag = instance.tags.get(role.role_tag, "")  # applies even if IAM is unreachable
+                    await _check_instance_role(ctx, view, role, instance)
                 role = await role_tags.apply_role_tag(view, role, metadata["instance_id"], tag)
         except LoginRejected:
             return None
@@ -373,11 +376,20 @@ async def _make_tag(ctx: HandlerContext, view: StorageView) -> Response:
 async def _fetch_running_instance(
     ctx: HandlerContext, view: StorageView, role: Role, instance_id: str, region: str, account: str
 ) -> api.Instance:
+    """Look up a running instance, and check it against all bindings of the role. Raises LoginRejected."""
+    instance = await _describe_instance(ctx, view, role, instance_id, region, account)
+    await _check_instance_role(ctx, view, role, instance)
+    return instance
+
+
+async def _describe_instance(
+    ctx: HandlerContext, view: StorageView, role: Role, instance_id: str, region: str, account: str
+) -> api.Instance:
     """Look up a running instance in EC2 and check it against the account and the role. Raises LoginRejected."""
     if not instance_id.startswith("i-"):
         raise LoginRejected("the identity is not an EC2 instance")
     ec2 = await configuration.access(ctx, view, "ec2", account, region)
-    with in_lane(ec2.endpoint or ec2.region):
+    with in_lane(region):
         instance: api.Instance = await ctx.compute(api.instance, ec2, instance_id)
     if instance.account != account:  # the caller chooses the session name when it assumes a role
         raise LoginRejected(f"the instance belongs to account {instance.account}, but the caller to account {account}")
@@ -392,12 +404,16 @@ async def _fetch_running_instance(
         instance.profile, role.bound_iam_instance_profile_arn
     ):
         raise LoginRejected("the instance does not match bound_iam_instance_profile_arn")
+    return instance
+
+
+async def _check_instance_role(ctx: HandlerContext, view: StorageView, role: Role, instance: api.Instance) -> None:
+    """Raise LoginRejected unless the IAM role of an instance's profile matches bound_iam_role_arn."""
     if role.bound_iam_role_arn:
-        iam = await configuration.access(ctx, view, "iam", account)
+        iam = await configuration.access(ctx, view, "iam", instance.account)
         arn = await ctx.compute(api.role_of, iam, instance.profile) if instance.profile else ""
         if not principals.matches_any_pattern(arn, role.bound_iam_role_arn):
             raise LoginRejected("the instance does not match bound_iam_role_arn")
-    return instance
 
 
 def _check_principal(role: Role, arn: str, user_id: str) -> None:

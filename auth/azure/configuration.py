@@ -30,7 +30,7 @@ from holdfast.core.plugin.helpers.http_json import JsonResponse, Server
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import Format, Presentation
 from holdfast.core.plugin.side_effects import Deadline
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, Rejected
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -160,7 +160,7 @@ def access_token(config: Config, api: str = "resource_manager_url") -> str:
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
     token = fetch_json("Azure", config.url("token_url"), "", body, form).get("access_token")
     if not isinstance(token, str):
-        raise Unavailable("Azure returned no access token for client_id")
+        raise Rejected("Azure returned no access token for client_id")
     return token
 
 
@@ -217,7 +217,7 @@ def _create_secret(config: Config, now: datetime, until: Deadline) -> Config:
     body = {"passwordCredential": {"displayName": "holdfast", "endDateTime": expires_at.isoformat()}}
     created = _application_api(config, until)("POST", "/addPassword", body).data
     if not isinstance(created, dict) or not (created.get("secretText") and created.get("keyId")):
-        raise Unavailable("Microsoft Graph returned no secret: the current secret remains in use")
+        raise Rejected("Microsoft Graph returned no secret: the current secret remains in use")
     return msgspec.structs.replace(
         config,
         client_secret=created["secretText"],

@@ -23,6 +23,7 @@ from holdfast.auth.common.http_client import fetch_json
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, empty_risks
 from holdfast.common.insecure import Risk
+from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -195,6 +196,10 @@ def _resource(claims: Mapping[str, Any]) -> Mapping[str, str]:
     return {"subscription_id": subscription, "resource_group_name": group, "resource_type": kind, "resource_name": name}
 
 
+def _token_fetch(_config: bytes | None) -> SharedFetch[str]:
+    return SharedFetch("token")
+
+
 async def _located(ctx: HandlerContext, view: StorageView, config: Config, metadata: Mapping[str, str]) -> str:
     """Return the location of a virtual machine or scale set. Raises LoginRejected or Unavailable."""
     uses_node = ctx.vault_mode and not (config.client_secret or config.resource_manager_url)
@@ -207,12 +212,12 @@ async def _located(ctx: HandlerContext, view: StorageView, config: Config, metad
         raise LoginRejected(
             "bound_locations applies to virtual machines and scale sets, but the token is for another resource type"
         )
-    asking = await view.parsed("config", key_source.ProviderThrottles)
+    fetch = await view.parsed("config", _token_fetch)
     if uses_node:
         resource = f"{config.url('resource_manager_url')}/"
-        token = await asking.provider(ctx, node_identity.azure_token, resource, config.client_id)
+        token = await fetch.get(ctx.now, node_identity.azure_token, resource, config.client_id)
     else:
-        token = await asking.provider(ctx, access_token, config)
+        token = await fetch.get(ctx.now, access_token, config)
     url = (
         f"{config.url('resource_manager_url').rstrip('/')}/subscriptions/{quote(metadata['subscription_id'])}"
         f"/resourceGroups/{quote(metadata['resource_group_name'])}/providers/{kind}/{quote(metadata['resource_name'])}"

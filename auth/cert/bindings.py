@@ -13,7 +13,7 @@ from cryptography.x509 import verification
 from cryptography.x509.oid import NameOID
 
 from holdfast.auth.cert.chains import CHAIN_MAX, UNREADABLE, has_signed, is_authority, verify_chain
-from holdfast.auth.cert.revocation import SERVERS_MAX
+from holdfast.auth.cert.ocsp_check import SERVERS_MAX
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX

@@ -25,6 +25,8 @@ from holdfast.auth.cert.revocation import (
 )
 from holdfast.auth.common.http_client import BYTES_MAX, check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.core.outbound.caller import in_lane
+from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin import (
     Boolean,
@@ -85,6 +87,11 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
             if issuer is None and place and certificate.issuer == certificate.subject:
                 continue  # a root CA
             check_crl(listed, await _load_crl(view, name), certificate, issuer, now)
+            fallback = Fallback(f"crls/{name}", "certificates are checked against an outdated CRL")
+            if listed.is_overdue(now):
+                fallback.report_use("the CRL is past its next update time")
+            else:
+                fallback.report_end()
 
 
 async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: bytes) -> bool:
@@ -157,7 +164,8 @@ async def fetch_next(
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
         async with isolated(view):
             try:
-                crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
+                with in_lane(listed.url):
+                    crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
                 if not listed.serials_only:  # an imported CRL has no issuer or date to compare
                     existing = await _load_crl(view, name)
                     check_successor(
@@ -205,7 +213,8 @@ class _Lists(Records[CrlMetadata]):
         crl, url = ctx.data["crl"], ctx.data["url"]
         if bool(crl) == bool(url):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
-        parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_http_url(url, "url")))
+        with in_lane(url):
+            parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_http_url(url, "url")))
         listed = build_crl_metadata(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), parsed_crl, listed)
         return listed, ()

@@ -20,7 +20,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from holdfast.auth.cert import bindings, chains
 from holdfast.auth.cert import crls as lists
 from holdfast.auth.cert.bindings import ClientCertificate, Role
-from holdfast.auth.cert.revocation import Revoked, check_ocsp
+from holdfast.auth.cert.ocsp_check import OcspCheck
+from holdfast.auth.cert.revocation import Revoked
 from holdfast.auth.common.http_client import check_http_url, is_http_url
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
@@ -28,7 +29,6 @@ from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.migration.notes import UNUSABLE_CA
-from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
@@ -141,7 +141,7 @@ class CertMethod:
         else:
             try:
                 presented = _client_certificate(ctx)
-                await _check(ctx, view, role, presented)
+                await _check(ctx, view, name, role, presented)
             except LoginRejected:
                 presented = None
             if presented is None or not _is_same_holder(role, presented, metadata):
@@ -200,7 +200,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         if role is None:
             continue
         try:
-            await _check(ctx, view, role, presented)
+            await _check(ctx, view, name, role, presented)
         except Revoked:
             raise
         except LoginRejected as rejected:
@@ -223,7 +223,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     raise LoginRejected(problem)
 
 
-async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: ClientCertificate) -> None:
+async def _check(ctx: HandlerContext, view: StorageView, name: str, role: Role, presented: ClientCertificate) -> None:
     """Raise LoginRejected unless the role accepts the client's address and certificate, and the certificate is not
     revoked."""
     check_network(ctx, role.params)
@@ -235,21 +235,16 @@ async def _check(ctx: HandlerContext, view: StorageView, role: Role, presented: 
     if role.ocsp_enabled:
         if len(chain) < 2:
             raise LoginRejected("OCSP needs the certificate's CA: add it to the role's certificate")
-        trusted = tuple(_responders(role))
-        servers, fail_open = role.ocsp_servers_override, role.ocsp_fail_open
-        with in_lane(" ".join(servers) or chain[0].issuer.rfc4514_string()):  # each CA has its own responders
-            problem = await ctx.compute(
-                check_ocsp,
-                chain,
-                servers,
-                trusted,
-                fail_open,
-                role.ocsp_query_all_servers,
-                ctx.now,
-                role.ocsp_this_update_max_age,
-            )
-        if problem:
-            raise Revoked(problem)
+        check = OcspCheck(
+            ctx=ctx,
+            role_name=name,
+            servers=role.ocsp_servers_override,
+            responders=tuple(_responders(role)),
+            fails_open=role.ocsp_fail_open,
+            queries_all_servers=role.ocsp_query_all_servers,
+            max_age_s=role.ocsp_this_update_max_age,
+        )
+        await check.run(chain)
 
 
 def _responders(role: Role) -> Sequence[x509.Certificate]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import base64
 from collections.abc import Sequence
 from datetime import datetime, timedelta
-from itertools import pairwise
 
 import msgspec
 from cryptography import x509
@@ -17,13 +16,11 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID, ExtensionOID
+from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.core.outbound.attempts import prefer_working
-from holdfast.core.outbound.destinations import url_address
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, Rejected
 
 SKEW = timedelta(minutes=5)
 """The allowed clock skew."""
@@ -31,8 +28,6 @@ SKEW = timedelta(minutes=5)
 FRESH = timedelta(hours=1)
 """The validity of an OCSP response that has no nextUpdate, unless the role sets ocsp_this_update_max_age."""
 
-SERVERS_MAX = 4
-"""How many OCSP servers are asked about one certificate."""
 
 _WHO_LISTS = "the CRL server"
 _WHO_ANSWERS = "the OCSP server"
@@ -40,10 +35,6 @@ _WHO_ANSWERS = "the OCSP server"
 
 class Revoked(LoginRejected):
     """A certificate is revoked, or its status cannot be determined. No other role is tried."""
-
-
-class _Unreachable(Unavailable):
-    """An OCSP server returned no response at all."""
 
 
 class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
@@ -63,6 +54,10 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
     fetched: int = 0
     fail_open: bool = True
     serials_only: bool = False
+
+    def is_overdue(self, now: datetime) -> bool:
+        """Return whether the CRL is past its next update time."""
+        return 0 < self.next_update < (now - SKEW).timestamp()
 
     def about(self, certificate: x509.Certificate) -> bool:
         """Return whether the CRL covers a certificate."""
@@ -128,29 +123,29 @@ def check_crl(
         raise Revoked("a CRL is not signed by the CA that it names")
     if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
         raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
-    if not listed.fail_open and listed.next_update and now.timestamp() > listed.next_update + SKEW.total_seconds():
+    if not listed.fail_open and listed.is_overdue(now):
         raise Revoked("the CRL is past its next update time, and fail_open is false")
 
 
 def check_successor(
     fetched_crl: x509.CertificateRevocationList, stored: x509.CertificateRevocationList, cas: Sequence[x509.Certificate]
 ) -> None:
-    """Raise Unavailable unless a fetched CRL may replace the stored one.
+    """Raise Rejected unless a fetched CRL may replace the stored one.
 
     CRLs are usually fetched without TLS, so the new one must be signed by the same CA, have the same scope and not be
     older. If that CA is not among `cas`, the signature is checked at each login instead, against the client's chain.
     """
     signers = [ca for ca in cas if ca.subject == stored.issuer and _signed(stored, ca)]
     if signers and not _signed(fetched_crl, signers[0]):
-        raise Unavailable(
+        raise Rejected(
             "the fetched CRL is not signed by the CA of the stored CRL: if the CA changed, write crls/<name> again"
         )
     if _scope(fetched_crl) != _scope(stored):
-        raise Unavailable(
+        raise Rejected(
             "the fetched CRL covers other certificates than the stored CRL: to accept this, write crls/<name> again"
         )
     if fetched_crl.last_update_utc < stored.last_update_utc:
-        raise Unavailable("the fetched CRL is older than the stored one")
+        raise Rejected("the fetched CRL is older than the stored one")
 
 
 def _scope(crl: x509.CertificateRevocationList) -> tuple[object, ...]:
@@ -167,56 +162,7 @@ def _signed(found: x509.CertificateRevocationList, issuer: x509.Certificate) -> 
         return False
 
 
-def check_ocsp(
-    chain: Sequence[x509.Certificate],
-    servers: Sequence[str],
-    trusted: Sequence[x509.Certificate],
-    fail_open: bool,  # noqa: FBT001  (`compute` passes arguments by position)
-    every_server: bool,  # noqa: FBT001
-    now: datetime,
-    max_age_s: int = 0,
-) -> str:
-    """Check a certificate chain with OCSP. Returns the reason to reject it, or "". Blocks.
-
-    The first certificate must be reported as good. An intermediate CA must only not be reported as revoked, because the
-    role's servers often do not serve its issuer.
-
-    servers: if empty, those that each certificate names, so the chain must already be verified.
-    trusted: responders besides the CA. every_server: whether all servers must report the certificate as good.
-    max_age_s: the maximum age of a response's thisUpdate, or 0 for no limit before its nextUpdate.
-    """
-    unreachable: set[str] = set()
-    for certificate, issuer in pairwise(chain):
-        is_leaf, problem, good = certificate is chain[0], "neither the role nor the certificate names an OCSP server", 0
-        urls = servers or _ocsp_servers_of(certificate)
-        for server in prefer_working((url for url in urls if url not in unreachable), url_address):
-            try:
-                if not _is_good(certificate, issuer, server, trusted, now, max_age_s):
-                    what = "the certificate" if is_leaf else "a CA certificate in the chain"
-                    return f"an OCSP server reports that {what} was revoked"
-            except Unavailable as error:
-                problem = error.message
-                if isinstance(error, _Unreachable):  # wait for each server's timeout at most once
-                    unreachable.add(server)
-                continue
-            good += 1
-            if not every_server:
-                break
-        if is_leaf and not fail_open and good < (len(urls) if every_server and urls else 1):
-            return problem
-    return ""
-
-
-def _ocsp_servers_of(certificate: x509.Certificate) -> Sequence[str]:
-    try:
-        accesses = certificate.extensions.get_extension_for_class(x509.AuthorityInformationAccess).value
-    except x509.ExtensionNotFound:
-        return ()
-    places = [item.access_location for item in accesses if item.access_method == AuthorityInformationAccessOID.OCSP]
-    return [place.value for place in places if isinstance(place, x509.UniformResourceIdentifier)][:SERVERS_MAX]
-
-
-def _is_good(
+def is_good(
     certificate: x509.Certificate,
     issuer: x509.Certificate,
     server: str,
@@ -224,20 +170,20 @@ def _is_good(
     now: datetime,
     max_age_s: int,
 ) -> bool:
-    """Return whether an OCSP server reports the certificate as good. Raises Unavailable without a valid response."""
+    """Return whether an OCSP server reports the certificate as good. Blocks. Raises Unavailable.
+
+    trusted: responders besides the CA.
+    max_age_s: the maximum age of a response's thisUpdate, or 0 for no limit before its nextUpdate.
+    """
     ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
     headers = (("Content-Type", "application/ocsp-request"),)
-    try:  # some responders, such as Vault's, send an error for another CA's certificate with a 4xx status
-        body = ocsp_request.public_bytes(Encoding.DER)
-        encoded = (
-            fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True, signed=True, read_only=True) or b""
-        )
-    except Unavailable as error:
-        raise _Unreachable(error.message) from None
+    body = ocsp_request.public_bytes(Encoding.DER)
+    # Some responders, such as Vault's, send an error for another CA's certificate with a 4xx status.
+    encoded = fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True, signed=True, read_only=True) or b""
     try:
         response = ocsp.load_der_ocsp_response(encoded)
         if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
-            raise Unavailable(f"{_WHO_ANSWERS} returned the error {response.response_status.name}")
+            raise Rejected(f"{_WHO_ANSWERS} returned the error {response.response_status.name}")
         _check_signature(response, issuer, trusted, now)
         for single_response in response.responses:
             if single_response.serial_number != certificate.serial_number:
@@ -253,22 +199,22 @@ def _is_good(
                 return False  # revocation is permanent, so even an old response proves it
             max_age = timedelta(seconds=max_age_s)
             if max_age and now - single_response.this_update_utc > max_age:
-                raise Unavailable(f"the response of {_WHO_ANSWERS} is older than ocsp_this_update_max_age")
+                raise Rejected(f"the response of {_WHO_ANSWERS} is older than ocsp_this_update_max_age")
             expires_at = single_response.next_update_utc or single_response.this_update_utc + (max_age or FRESH)
             if not single_response.this_update_utc - SKEW <= now <= expires_at + SKEW:
-                raise Unavailable(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
+                raise Rejected(f"the response of {_WHO_ANSWERS} is too old, or the clocks differ")
             if status is ocsp.OCSPCertStatus.UNKNOWN:
-                raise Unavailable(f"{_WHO_ANSWERS} does not know the certificate")
+                raise Rejected(f"{_WHO_ANSWERS} does not know the certificate")
             return status is ocsp.OCSPCertStatus.GOOD
     except (ValueError, UnsupportedAlgorithm, x509.InvalidVersion):
-        raise Unavailable(f"the response of {_WHO_ANSWERS} is malformed") from None
-    raise Unavailable(f"the response of {_WHO_ANSWERS} does not cover the certificate")
+        raise Rejected(f"the response of {_WHO_ANSWERS} is malformed") from None
+    raise Rejected(f"the response of {_WHO_ANSWERS} does not cover the certificate")
 
 
 def _check_signature(
     response: ocsp.OCSPResponse, issuer: x509.Certificate, trusted: Sequence[x509.Certificate], now: datetime
 ) -> None:
-    """Raise Unavailable unless the CA, a trusted responder or a delegated responder signed the response."""
+    """Raise Rejected unless the CA, a trusted responder or a delegated responder signed the response."""
     charged = [responder for responder in response.certificates if _is_authorized_responder(responder, issuer, now)]
     for signer in (issuer, *trusted, *charged):
         try:
@@ -276,7 +222,7 @@ def _check_signature(
         except (InvalidSignature, TypeError):
             continue
         return
-    raise Unavailable(f"the response of {_WHO_ANSWERS} is not signed by the CA or an authorized responder")
+    raise Rejected(f"the response of {_WHO_ANSWERS} is not signed by the CA or an authorized responder")
 
 
 def _is_authorized_responder(responder: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:

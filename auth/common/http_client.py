@@ -6,24 +6,22 @@ it through `HandlerContext.compute`.
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import json
-from collections.abc import Callable, Container, Sequence
+import re
+from collections.abc import Container, Sequence
 from typing import Any
 from urllib.parse import urljoin, urlsplit
 
 from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
 from holdfast.core.outbound import http_calls
-from holdfast.core.plugin import HandlerContext
+from holdfast.core.outbound.failures import status_error, transport_error
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_http_url, check_url, split, trust_of
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import Rejected, Unreachable
 
 __all__ = [
     "LOOPBACK",
-    "RETRY_S",
-    "ThrottledCall",
     "check_http_url",
     "check_url",
     "fetch",
@@ -38,44 +36,13 @@ TIMEOUT_S, TOTAL_TIMEOUT_S = 5.0, 15.0
 
 BYTES_MAX = 1024 * 1024
 
-RETRY_S = 10
-"""How long `ThrottledCall` reuses a result or an error, in seconds."""
+_GOOGLE_THROTTLING = re.compile(rb'"reason":\s*"(rateLimitExceeded|userRateLimitExceeded|RATE_LIMIT_EXCEEDED)"')
+"""Some of Google's APIs throttle with status 403."""
 
 
 def is_http_url(text: str) -> bool:
     """Return whether a text has the scheme of a URL that `fetch` can request."""
     return text.lower().startswith(("http://", "https://"))
-
-
-class ThrottledCall:
-    """Calls an external server at most once in RETRY_S, so that login attempts cannot flood it."""
-
-    def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        self._found: Any = None
-        self._problem = ""
-        self._path = 0.0
-
-    @property
-    def busy(self) -> bool:
-        """Whether a call is in progress, so that another caller would have to wait."""
-        return self._turn.locked()
-
-    async def __call__(self, ctx: HandlerContext, function: Callable[..., Any], *args: Any) -> Any:
-        """Call the function, or reuse its recent result or error. Raises Unavailable."""
-        async with self._turn:
-            now = ctx.now.timestamp()
-            if not 0 <= now - self._path < RETRY_S:
-                self._path, self._problem = now, "the auth method's external server does not respond"
-                try:
-                    self._found = await ctx.compute(function, *args)
-                except (Unavailable, InvalidArgument) as error:
-                    self._problem = error.message
-                else:
-                    self._problem = ""
-            if self._problem:
-                raise Unavailable(self._problem)
-            return self._found
 
 
 def fetch_json(
@@ -108,9 +75,9 @@ def fetch_json(
     try:
         document = {} if response is None else json.loads(response)
     except (ValueError, RecursionError):
-        raise Unavailable(f"{who} returned a response that is not JSON") from None
+        raise Rejected(f"{who} returned a response that is not JSON") from None
     if not isinstance(document, dict):
-        raise Unavailable(f"{who} returned JSON that is not an object")
+        raise Rejected(f"{who} returned JSON that is not an object")
     return document
 
 
@@ -153,11 +120,11 @@ def fetch(
             is_repeatable=read_only or not body,
         )
     except http.UntrustedCertificate as error:
-        raise Unavailable(f"{who} has a certificate that is not trusted ({error}): check the configured CA") from None
+        raise Rejected(f"{who} has a certificate that is not trusted ({error}): check the configured CA") from None
     except http.ResponseTooLarge:
-        raise Unavailable(f"{who} returned more than {BYTES_MAX} bytes") from None
+        raise Rejected(f"{who} returned more than {BYTES_MAX} bytes") from None
     except http.HttpError as error:
-        raise Unavailable(f"{who} cannot be reached: {error}") from None
+        raise transport_error(error, f"{who} cannot be reached: {error}") from None
     if 200 <= response.status < 300:
         return response.body
     if redirects and response.status in (301, 302, 303, 307, 308):
@@ -166,6 +133,8 @@ def fetch(
                 return fetch(
                     who, target, ca_pem, body, headers, rejections, told=told, signed=signed, redirects=redirects - 1
                 )
+    if response.status == 403 and _GOOGLE_THROTTLING.search(response.body):
+        raise Unreachable(f"{who} is throttling requests: retry later")
     if response.status in rejections:
         return response.body if told else None
-    raise Unavailable(f"{who} returned HTTP status {response.status}")
+    raise status_error(response.status, f"{who} returned HTTP status {response.status}")

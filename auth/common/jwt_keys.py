@@ -1,15 +1,15 @@
 """The keys that verify JWTs: configured directly, or fetched from the configured URL and from nowhere else.
 
 Fetched keys are stored in the mount. A login refetches them when they are stale or none verifies its JWT, at the
-rate that `ThrottledCall` allows.
+rate that `SharedFetch` allows.
 """
 
 from __future__ import annotations
 
 import json
 from base64 import urlsafe_b64decode
-from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import Annotated, Any
 
@@ -20,18 +20,23 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from cryptography.x509 import load_pem_x509_certificate
 
 from holdfast.auth.common import jwt_claims as claims
-from holdfast.auth.common.http_client import RETRY_S, ThrottledCall, check_http_url, check_url, fetch_json
+from holdfast.auth.common.http_client import check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.insecure import url_risks
+from holdfast.core.outbound.fallbacks import Fallback
+from holdfast.core.outbound.shared_fetch import REUSE_S, SharedFetch
 from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
 from holdfast.core.plugin.records import find
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, Rejected, Unavailable, Unreachable
 
 FRESH_S = 3600
 """How long fetched keys are used before they are refetched, in seconds."""
+
+REFRESH_S = 60
+"""How much longer they are used while that fetch is in progress, so that it does not delay the other logins."""
 
 PEM_BYTES_MAX = 64 * 1024
 
@@ -100,19 +105,18 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
     at: int
 
 
-class ProviderThrottles:
-    """This node's rate limiters for requests to the JWT or OIDC provider. A configuration change resets them."""
+class _Fetches:
+    """This process's requests to the JWT or OIDC provider. A configuration change resets them."""
 
     def __init__(self, record: bytes | None) -> None:  # noqa: ARG002  (what `StorageView.parsed` gives)
-        self.keys: defaultdict[str, ThrottledCall] = defaultdict(ThrottledCall)
-        self.provider = ThrottledCall()
+        self.keys: dict[str, SharedFetch[str]] = {}
+        self.discovery = SharedFetch[dict[str, Any]]("discovery")
 
 
 async def fetch_discovery_document(ctx: HandlerContext, view: StorageView, config: Config) -> dict[str, Any]:
-    """Return the provider's discovery document, throttled. Raises Unavailable."""
-    asking = await view.parsed("config", ProviderThrottles)
-    document: dict[str, Any] = await asking.provider(ctx, provider, config.discovery_url, config.ca_pem)
-    return document
+    """Return the provider's discovery document. Raises Unavailable."""
+    fetches = await view.parsed("config", _Fetches)
+    return await fetches.discovery.get(ctx.now, provider, config.discovery_url, config.ca_pem)
 
 
 def check_discovered_url(url: str, discovery_url: str) -> str:
@@ -208,20 +212,33 @@ async def keys_for(
     cached, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
     chosen = _chosen(cached, key_id)
     age_s = FRESH_S if cached is None else now - cached.at
-    if age_s >= FRESH_S or ((is_suspect or not chosen) and age_s >= RETRY_S):
-        asking = await view.parsed("config", ProviderThrottles)
-        fetch = asking.keys[kept]
-        if chosen and fetch.busy and not is_suspect:
-            return chosen  # only one login waits for a slow server
-        try:
-            keys = await fetch(ctx, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
-        except Unavailable:
-            if not chosen:
-                raise
-            return chosen  # stale keys are better than failing the login
-        cached = Fetched(keys=keys, at=now)
-        view.put(kept, msgspec.msgpack.encode(cached))
-        chosen = _chosen(cached, key_id)
+    fallback = Fallback("config", f"logins use cached signing keys that are over an hour old ({kept})")
+    if age_s < FRESH_S:
+        fallback.report_end()  # another process may have fetched them
+        if age_s < REUSE_S or (chosen and not is_suspect):
+            return chosen
+    fetch = (await view.parsed("config", _Fetches)).keys.setdefault(kept, SharedFetch(kept))
+
+    async def refresh() -> Sequence[Any]:
+        keys = await fetch.get(ctx.now, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
+        fetched = Fetched(keys=keys, at=now)
+        view.put(kept, msgspec.msgpack.encode(fetched))
+        return _chosen(fetched, key_id)
+
+    if not chosen:
+        return await refresh()
+    if age_s < FRESH_S:
+        with suppress(Unreachable, Rejected):  # the stored keys are current, and have rejected the JWT
+            return await refresh()
+        return chosen
+    if fetch.is_running and not is_suspect:  # only one login waits for a slow server
+        if isinstance(fetch.previous_error, Unreachable):
+            fallback.report_use(fetch.previous_error.message)
+            return chosen
+        if fetch.previous_error is None and age_s < FRESH_S + REFRESH_S:
+            return chosen
+    with fallback.if_unreachable():
+        return await refresh()
     return chosen
 
 

@@ -29,7 +29,7 @@ from holdfast.core.plugin.helpers.credentials.root_settings import (
 from holdfast.core.plugin.helpers.http_json import JsonResponse, Server, quoted
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.side_effects import Deadline
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, Rejected
 
 _ENDPOINTS = {
     "api": "https://www.googleapis.com",
@@ -167,7 +167,7 @@ def _create_key(config: Config, now: datetime, until: Deadline) -> Config:
     try:
         key = read_credentials(base64.b64decode(created["privateKeyData"]).decode())
     except (KeyError, TypeError, ValueError, InvalidArgument):
-        raise Unavailable("Google Cloud returned no usable key: the current key remains in use") from None
+        raise Rejected("Google Cloud returned no usable key: the current key remains in use") from None
     credentials = msgspec.structs.replace(
         config.credentials, private_key=key.private_key, private_key_id=key.private_key_id
     )

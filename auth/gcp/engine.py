@@ -22,13 +22,15 @@ import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import ThrottledCall
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.gcp import instances as gcp_instances
 from holdfast.auth.gcp.configuration import ROTATION, SETTINGS, Config, load_config
 from holdfast.common.insecure import Risk
+from holdfast.core.outbound.caller import in_lane
+from holdfast.core.outbound.fallbacks import Fallback
+from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -51,7 +53,7 @@ from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument
 
 _REJECTED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
 
@@ -191,16 +193,18 @@ class GcpMethod:
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role, and the instance's
-        labels and groups if Google responds.
+        labels and groups unless Google is unreachable.
         """
         login, role = await _ROLES.login_now(metadata, view, _check), await _ROLES.load(view, metadata.get("role", ""))
+        if login is None or role is None:
+            return login
+        place = f" in {zone}" if (zone := metadata.get("zone")) else ""
+        fallback = Fallback(f"role/{metadata['role']}", f"renewals skip the check of the instance or account{place}")
         try:
-            if login is not None and role is not None:
+            with fallback.if_unreachable():  # an outage must not end tokens
                 await _check_instance(ctx, view, await load_config(view), role, metadata)
         except LoginRejected:
             return None
-        except Unavailable:
-            pass  # an outage must not end tokens
         return login
 
 
@@ -235,8 +239,8 @@ async def _groups(ctx: HandlerContext, view: StorageView, config: Config, projec
     return tuple(await ctx.compute(gcp_instances.ancestry, config.endpoint("crm"), token, project))
 
 
-def _token_requests(record: bytes | None) -> Mapping[str, ThrottledCall]:  # noqa: ARG001
-    return {scope: ThrottledCall() for scope in (gcp_instances.COMPUTE_SCOPE, gcp_instances.CLOUD_SCOPE)}
+def _token_requests(record: bytes | None) -> Mapping[str, SharedFetch[str]]:  # noqa: ARG001
+    return {scope: SharedFetch("token") for scope in (gcp_instances.COMPUTE_SCOPE, gcp_instances.CLOUD_SCOPE)}
 
 
 async def _access_token(ctx: HandlerContext, view: StorageView, config: Config, scope: str) -> str:
@@ -244,8 +248,8 @@ async def _access_token(ctx: HandlerContext, view: StorageView, config: Config, 
         raise LoginRejected("the role needs Google's API: write credentials to config")
     request = (await view.parsed("config", _token_requests))[scope]
     if config.credentials is None:
-        return str(await request(ctx, node_identity.google_token, (scope,), int(ctx.now.timestamp())))
-    return str(await request(ctx, gcp_instances.access_token, config.credentials, ctx.now, scope))
+        return await request.get(ctx.now, node_identity.google_token, (scope,), int(ctx.now.timestamp()))
+    return await request.get(ctx.now, gcp_instances.access_token, config.credentials, ctx.now, scope)
 
 
 async def _unique_id(view: StorageView, metadata: Mapping[str, str]) -> str:
@@ -362,7 +366,10 @@ async def _check_instance(
     """
     if role.is_unbound and role.type == "iam":
         token = await _access_token(ctx, view, config, gcp_instances.CLOUD_SCOPE)
-        await ctx.compute(gcp_instances.check_account, config.endpoint("iam"), token, metadata["service_account_id"])
+        with in_lane("iam"):
+            await ctx.compute(
+                gcp_instances.check_account, config.endpoint("iam"), token, metadata["service_account_id"]
+            )
     if role.type == "iam" or not (role.is_unbound or role.bound_labels or role.bound_instance_groups):
         return
     token = await _access_token(ctx, view, config, gcp_instances.COMPUTE_SCOPE)
@@ -370,7 +377,8 @@ async def _check_instance(
         *(metadata.get(name, "") for name in ("project_id", "zone", "instance_name", "instance_id"))
     )
     wanted = role.bound_labels, role.bound_instance_groups
-    await ctx.compute(gcp_instances.check, config.endpoint("compute"), token, presented, *wanted)
+    with in_lane(presented.zone):  # zones fail independently
+        await ctx.compute(gcp_instances.check, config.endpoint("compute"), token, presented, *wanted)
 
 
 def _check_role(role: Role) -> Sequence[str]:

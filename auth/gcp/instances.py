@@ -13,7 +13,7 @@ import msgspec
 from holdfast.auth.common.http_client import check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import Redacted
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, Rejected
 
 _WHO = "Google Cloud"
 _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
@@ -67,7 +67,7 @@ def access_token(credentials: Credentials, now: datetime, scope: str = COMPUTE_S
     form = (("Content-Type", "application/x-www-form-urlencoded"),)
     token = fetch_json(_WHO, credentials.token_uri, "", body, form).get("access_token")
     if not isinstance(token, str):
-        raise Unavailable("Google Cloud returned no access token for the credentials in config")
+        raise Rejected("Google Cloud returned no access token for the credentials in config")
     return token
 
 
@@ -124,5 +124,5 @@ def ancestry(crm: str, token: str, project: str) -> tuple[str, ...]:
     try:
         names = [f"{item['resourceId']['type']}-{item['resourceId']['id']}" for item in document["ancestor"]]
     except (KeyError, TypeError):
-        raise Unavailable("Google Cloud returned an unexpected ancestry: check custom_endpoint") from None
+        raise Rejected("Google Cloud returned an unexpected ancestry: check custom_endpoint") from None
     return tuple(dict.fromkeys((f"project-{project}", *names)))

@@ -20,7 +20,7 @@ from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, Redacted
 from holdfast.core.plugin.helpers.credentials import node_identity
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, Rejected
 
 GRAPH_URL = "https://graph.microsoft.com"
 DIRECTORY_URL = "https://admin.googleapis.com/admin/directory/v1"
@@ -183,7 +183,7 @@ def _ask_google(options: _Provider, user: str, wants_groups: bool, now: int) -> 
             schemas = dict(entry.get("customSchemas", {}))
         return Additions(schemas, _google_groups(get, options, user) if options.fetch_groups and wants_groups else None)
     except (KeyError, TypeError, ValueError):
-        raise Unavailable("Google Workspace returned a malformed response") from None
+        raise Rejected("Google Workspace returned a malformed response") from None
 
 
 def _google_access_token(options: _Provider, now: int) -> str:

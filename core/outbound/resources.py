@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from holdfast.core.outbound.destinations import Destinations
+from holdfast.core.outbound.fallback_log import FallbackLog
 from holdfast.core.outbound.lanes import Lanes
 from holdfast.core.outbound.pools import IDLE_MAX, IDLE_S, Pools
 from holdfast.core.outbound.slow_steps import SlowSteps
@@ -33,6 +34,9 @@ class Resources:
         self.threads = FairShare("outbound_threads", capacity=THREADS_MAX, waiting_max=WAITING_MAX)
         self.lanes = Lanes("destination_calls", CALLS_PER_DESTINATION_MAX)
         self.destinations = Destinations(time.monotonic)
+        self.fallbacks = FallbackLog(time.monotonic)
+        self.fetches: set[asyncio.Task[object]] = set()
+        """The shared fetches in progress. The event loop has only weak references to its tasks."""
         self.slow_steps = SlowSteps()
         pools = self.pools = Pools()
         self.limits = (self.threads, self.lanes, Limit("outbound_idle_connections", IDLE_MAX, lambda: pools.idle))

@@ -17,6 +17,7 @@ from holdfast.core.background.worker_pool import (
 from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
+from holdfast.core.outbound.caller import calling_for
 from holdfast.core.outbound.threads import RequestThreads
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
@@ -113,9 +114,21 @@ def run_handler(admitted: Admitted) -> Awaitable[Response]:
     """Run the handler of an admitted request, in the transaction that admitted it."""
     spec = admitted.route.spec
     txn = admitted.target.txn
-    response = spec.handler(admitted.context, view_of(txn, admitted.route))
+    response: Awaitable[Response]
+    if spec.calls_external and admitted.route.mount is not None:
+        response = _run_as_caller(admitted)
+    else:
+        response = spec.handler(admitted.context, view_of(txn, admitted.route))
     if admitted.context.operation is Operation.LIST and not (spec.writes or spec.reads):
         # A list is not a snapshot. Otherwise a long one would start over whenever one of its records changed, and a
         # wrapped one would have every record as a precondition. What authorized the request is still checked.
         return txn.unchecked(response)
     return response
+
+
+async def _run_as_caller(admitted: Admitted) -> Response:
+    """Run a handler, and attribute its shared fetches and fallbacks to its mount."""
+    context = admitted.context
+    route = admitted.route
+    with calling_for(context.mount_uuid, tenant_of(context.scope, route.mount_path, admitted.token)):
+        return await route.spec.handler(context, view_of(admitted.target.txn, route))

@@ -19,9 +19,9 @@ from support.feature_levels import set_level
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.cert import CertMethod, crls
-from holdfast.auth.cert.revocation import check_ocsp
+from holdfast.auth.cert.revocation import is_good
 from holdfast.common import insecure
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unauthenticated
 from holdfast.storage.feature_level import FeatureLevel
 
 NOW = datetime.fromtimestamp(1_800_000_000, UTC)
@@ -319,8 +319,11 @@ def test_ocsp_response_for_another_ca_is_ignored() -> None:
         answer = made.sign(responder.held.key, hashes.SHA256()).public_bytes(Encoding.DER)
         chain, trusted = (held.certificate, authority.held.certificate), (responder.held.certificate,)
         with stub_http_server(lambda _, answer=answer: (200, answer)) as url:
-            found.append(check_ocsp(chain, (url,), trusted, False, False, now))
-    assert found == ["", "the response of the OCSP server does not cover the certificate"]
+            try:
+                found.append(is_good(*chain, url, trusted, now, 0))
+            except Rejected as error:
+                found.append(error.message)
+    assert found == [True, "the response of the OCSP server does not cover the certificate"]
 
 
 def ocsp_answers(
