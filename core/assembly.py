@@ -8,6 +8,10 @@ from dataclasses import dataclass, field
 from holdfast.core.access.engine import AccessAnalysisEngine
 from holdfast.core.access.evaluator import Services
 from holdfast.core.attention.engine import AttentionEngine
+from holdfast.core.attention.fallbacks import (
+    ReadFallbacks,
+    read_own_fallbacks,
+)
 from holdfast.core.attention.scan import MountChecks
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.engine import AuditSearchEngine
@@ -69,6 +73,8 @@ class Plugins:
     """The processes of binary plugins. `engines` and `methods` then have their `BinaryEngine`."""
     destinations: ReadReports | None = None
     """Returns the destinations that the plugins on all nodes have called."""
+    fallbacks: ReadFallbacks = read_own_fallbacks
+    """Returns the fallbacks that the plugins on all nodes are using."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -145,7 +151,7 @@ def build_router(
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
-            *AttentionEngine(checks, intake.committer.gate, intake.runtime.on_inconsistent).mounts(),
+            *AttentionEngine(checks, intake.committer.gate, intake.runtime.on_inconsistent, plugins.fallbacks).mounts(),
             *DestinationsEngine(intake.node_id, plugins.destinations).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),

@@ -286,6 +286,9 @@ class Node:
 
     def _plan_leader_work(self) -> None:
         """Create the background jobs that this node runs while it is the leader."""
+        self._destinations = ClusterDestinations(
+            self._config.node_id, self._consensus, self._network, self._workers, self._runtime.on_fatal
+        )
         self._upkeep = Upkeep(
             self._plugins,
             consensus=self._consensus,
@@ -297,6 +300,7 @@ class Node:
             event=self._auditing.event,
             plugin_host=self._plugin_host,
             settings=core_settings(self._config),
+            read_fallbacks=self._destinations.read_fallbacks,
             run_subrequest=lambda *request: self._core.scheduled_requests.run(*request),  # built later
             cluster_id=lambda: self._seal.status().cluster_id,
             runtime=self._runtime,
@@ -448,9 +452,6 @@ class Node:
         self._metrics.add_collector(self._import_status)
         has_auth_plugins = any(plugin.kind == "auth" and not plugin.builtin for plugin in self._plugins)
         forwarder = PeerForwarder(self._network, self._metrics, has_auth_plugins=has_auth_plugins)
-        destinations = ClusterDestinations(
-            config.node_id, self._consensus, self._network, self._workers.destinations, runtime.on_fatal
-        )
         guards = Guards(
             rate_limiter=self._rate_limiter,
             write_queues=self._write_queues,
@@ -476,7 +477,8 @@ class Node:
                 methods=self._upkeep.methods,
                 binary=self._upkeep.binary.backends,
                 audit_search=self._auditing.search,
-                destinations=destinations.read,
+                destinations=self._destinations.read,
+                fallbacks=self._destinations.read_fallbacks,
                 system=[
                     *audit_mounts(self._auditing.devices),
                     *catalog_mounts(self._plugins, sorted(self._auditing.devices.types), self._plugin_host.settings),

@@ -10,6 +10,9 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.assembly import Settings
+from holdfast.core.attention.fallbacks import (
+    ReadFallbacks,
+)
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.mount_index import MountIndex
@@ -47,6 +50,7 @@ class Upkeep:
         settings: Settings,
         cluster_id: Callable[[], str],
         run_subrequest: RunSubrequest,
+        read_fallbacks: ReadFallbacks,
         runtime: Runtime,
     ) -> None:
         self._replication = replication
@@ -107,6 +111,7 @@ class Upkeep:
             index=index,
             runtime=runtime,
             interval_s=usage_interval_s,
+            read_fallbacks=read_fallbacks,
             default_ttl_s=settings.default_ttl_s,
             longest_ttl_s=settings.longest_ttl_s,
         )

@@ -14,6 +14,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from holdfast.core.attention.fallbacks import (
+    FallbackReports,
+    ReadFallbacks,
+    fallback_scans,
+)
 from holdfast.core.attention.scan import MountChecks, Scan, lease_scans
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -56,10 +61,13 @@ class AttentionEngine:
     """Serves `sys/attention`. report: receives the inconsistent records that the checks meet."""
 
     type = "attention"
-    help = "Overdue revocations and rotations, and secrets, keys and certificates near their expiry."
+    help = "Overdue revocations and rotations, fallbacks in use, and objects near their expiry."
     sole_routes = ("",)
 
-    def __init__(self, checks: MountChecks, barrier: Callable[[], Barrier], report: Report) -> None:
+    def __init__(
+        self, checks: MountChecks, barrier: Callable[[], Barrier], report: Report, read_fallbacks: ReadFallbacks
+    ) -> None:
+        self._read_fallbacks = read_fallbacks
         self._checks = checks
         self._barrier = barrier
         self._report = report
@@ -75,8 +83,16 @@ class AttentionEngine:
     async def _read(self, ctx: HandlerContext, view: StorageView) -> Response:
         assert isinstance(view, Transaction)
         page = _Page(ctx, view, self._checks, self._decrypt(ctx.data["after"]))
-        cursor = await checked_job(view, view.unchecked(page.fill()), self._report)
-        return Response(data={"items": page.items, "next": "" if cursor is None else self._encrypt(cursor)})
+        fallbacks = {} if ctx.data["after"] else await self._read_fallbacks(ctx.scope.path)
+        cursor = await checked_job(view, view.unchecked(page.fill(fallbacks)), self._report)
+        warnings = tuple(
+            f"the fallbacks of {node_id} are unknown: check that it is running and upgraded"
+            for node_id, uses in fallbacks.items()
+            if uses is None
+        )
+        return Response(
+            data={"items": page.items, "next": "" if cursor is None else self._encrypt(cursor)}, warnings=warnings
+        )
 
     def _encrypt(self, cursor: _Cursor) -> str:
         padded = msgspec.json.encode(cursor).ljust(_CURSOR_BYTES_MIN)
@@ -105,8 +121,10 @@ class _Page:
         self._allowed: dict[tuple[Operation, str], bool] = {}
         self._work = 0
 
-    async def fill(self) -> _Cursor | None:
+    async def fill(self, fallbacks: FallbackReports) -> _Cursor | None:
         """Collect items, and return where the next page begins, or None at the end."""
+        for scan in await fallback_scans(self._txn, self._ctx.now, fallbacks):
+            await self._run(scan, "")
         async with aclosing(self._scans()) as scans:
             async for namespace, scan in scans:
                 position = namespace, scan.base, scan.number

@@ -17,6 +17,11 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.attention.fallbacks import (
+    ReadFallbacks,
+    fallback_scans,
+    read_own_fallbacks,
+)
 from holdfast.core.attention.scan import MountChecks, Scan, lease_scans
 from holdfast.core.background.folder_cache import FolderCache
 from holdfast.core.background.mount_index import MountIndex
@@ -91,7 +96,9 @@ class UsageSurvey:
         methods: Mapping[str, Engine] | None = None,
         default_ttl_s: int = 0,
         longest_ttl_s: int = LONGEST_TTL_S,
+        read_fallbacks: ReadFallbacks = read_own_fallbacks,
     ) -> None:
+        self._read_fallbacks = read_fallbacks
         self._checks = MountChecks(engines, methods or {})
         self._default_ttl_s = default_ttl_s or longest_ttl_s
         self._longest_ttl_s = longest_ttl_s
@@ -130,6 +137,9 @@ class UsageSurvey:
         usage = Usage(namespaces=len(tables.scopes), leases=await self._count(reader, f"{LEASES_PREFIX}/mount"))
         system = AttentionContext(self._runtime.now(), self._default_ttl_s, self._longest_ttl_s)
         await self._count_items(reader, "leases", lease_scans(Transaction(reader, self._barrier()), system.now), usage)
+        fallbacks = await self._read_fallbacks("")
+        scans = await fallback_scans(Transaction(reader, self._barrier()), system.now, fallbacks)
+        await self._count_items(reader, "fallbacks", scans, usage)
         for scope, table in tables.mounts.items():
             usage.tokens += await self._count(reader, f"{tokens_prefix(scope)}/id")
             usage.entities += await self._count(reader, f"{identity_prefix(scope)}/entity")

@@ -39,6 +39,7 @@ class Kind(enum.StrEnum):
     LEASE = enum.auto()
     EXTERNAL_ACCOUNT = enum.auto()
     MOUNT = enum.auto()
+    DEPENDENCY = enum.auto()
 
 
 class Reason(enum.StrEnum):
@@ -49,6 +50,7 @@ class Reason(enum.StrEnum):
     EXPIRED = enum.auto()
     EXPIRING = enum.auto()
     UNCHECKED = enum.auto()
+    FALLBACK = enum.auto()
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,7 @@ import holdfast
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.outbound.destinations import Status
+from holdfast.core.outbound.fallback_log import Observation
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
@@ -162,6 +163,10 @@ class Supervisor:
     async def destinations(self) -> list[Status]:
         """Return the destinations of all workers."""
         return [msgspec.convert(row, Status) for _, rows in await self._query("destinations") for row in rows]
+
+    async def fallbacks(self) -> list[Observation]:
+        """Return what all workers have observed of their fallbacks."""
+        return [msgspec.convert(row, Observation) for _, rows in await self._query("fallbacks") for row in rows]
 
     async def _query(self, name: str) -> list[tuple[WorkerProcess, Any]]:
         results = []

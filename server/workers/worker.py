@@ -150,6 +150,7 @@ class Worker:
             "metrics": lambda: snapshot(self._metrics.families()),
             "limits": self._metrics.limits.states,
             "destinations": resources().destinations.statuses,
+            "fallbacks": resources().fallbacks.observations,
             "calls": self._interceptor.describe_calls,
             "disable_keep_alive": self._ports.disable_keep_alive,
             "seal": self._seal,

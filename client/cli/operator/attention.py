@@ -16,8 +16,9 @@ from holdfast.client.cli.output import table
 def attention(app: App, prefix: str) -> None:
     """List what is overdue or about to expire.
 
-    Lists overdue revocations and rotations with their last error, and secrets, keys and CAs that expire within 30 days,
-    in this namespace and below. The token needs read on sys/attention, and sees only what it may list.
+    Lists overdue revocations and rotations with their last error, fallbacks in use, and secrets, keys and CAs that
+    expire within 30 days, in this namespace and below. The token needs read on sys/attention, and sees only what it may
+    list.
 
     \b
     Examples:
@@ -25,15 +26,18 @@ def attention(app: App, prefix: str) -> None:
       holdfast operator attention -prefix=pki/ -format=json
     """
     items: list[Mapping[str, str]] = []
+    warnings: list[str] = []
     after = ""
     with app.client() as client:
         while True:
-            page = client.logical.read("sys/attention", {"prefix": prefix, "after": after}).data or {}
+            response = client.logical.read("sys/attention", {"prefix": prefix, "after": after})
+            page = response.data or {}
+            warnings += response.warnings
             items += page["items"]
             if not (after := page["next"]):
                 break
     items.sort(key=lambda item: (item["due"], item["path"]))
-    app.show({"items": items}, lambda: _format(items))
+    app.show({"items": items} | ({"warnings": warnings} if warnings else {}), lambda: _format(items))
 
 
 def _format(items: Sequence[Mapping[str, str]]) -> str:

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from support.client_certificates import Authority
 from support.core_node import CoreNode
-from support.node.attention import attention_paths
+from support.node.attention import attention_items
 from support.node.jobs import LeaderJobs
 from support.node.pki import crl, parsed
 
@@ -112,13 +112,18 @@ async def find_broken(probes: Probes) -> set[str]:
     return broken
 
 
+async def find_warnings(node: CoreNode) -> set[str]:
+    """An overdue CRL with fail_open is listed as a fallback, which predicts no failure."""
+    return {item["path"] for item in await attention_items(node) if item["reason"] != "fallback"}
+
+
 @pytest.mark.both_modes
 async def test_whatever_stops_working_in_three_years_was_listed_20_days_before(vault_mode: bool) -> None:
     engines = [KvEngine(), PkiEngine(), TransitEngine()]
     node = await CoreNode(engines=engines, methods=[CertMethod()]).bootstrap()
     jobs = LeaderJobs(node, engines)
     probes = await add_pki(node) | await add_keys(node) | await add_secrets(node) | await add_logins(node)
-    assert (await find_broken(probes), await attention_paths(node)) == (set(), [])
+    assert (await find_broken(probes), await find_warnings(node)) == (set(), set())
 
     reports: list[set[str]] = [set(), set()]
     failures: list[set[str]] = [set()]
@@ -126,7 +131,7 @@ async def test_whatever_stops_working_in_three_years_was_listed_20_days_before(v
         await jobs.run_periodic(STEP_DAYS * DAY_S)
         failures.append(await find_broken(probes))
         assert failures[-1] - failures[-2] <= reports[-1] & reports[-2], f"no warning before day {day}"
-        reports.append(set(await attention_paths(node)))
+        reports.append(await find_warnings(node))
 
     lasting = {path for path in probes if path.endswith("/lasting")}
     assert set.union(*failures) == probes.keys() - lasting

@@ -1,4 +1,4 @@
-import { api } from "../../api/client";
+import { type Envelope, request } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { Alert, Async, Badge, Button, Card, Empty, Page, Table, Time } from "../../components";
 
@@ -9,6 +9,7 @@ const REASONS = {
   not_rotated: { tone: "danger", label: "Not rotated" },
   expired: { tone: "danger", label: "Expired" },
   expiring: { tone: "warning", label: "Expiring" },
+  fallback: { tone: "danger", label: "Fallback in use" },
   unchecked: { tone: "warning", label: "Not checked" },
 } as const;
 
@@ -26,16 +27,18 @@ interface Report {
   next: string;
 }
 
-async function loadReport(signal: AbortSignal): Promise<Report> {
+async function loadReport(signal: AbortSignal): Promise<Report & { warnings: string[] }> {
+  const warnings: string[] = [];
   const items: Item[] = [];
   let next = "";
   do {
-    const page: Report = await api.read<Report>("sys/attention", { signal, query: { after: next } });
-    items.push(...page.items);
-    next = page.next;
+    const page: Envelope<Report> = await request("GET", "sys/attention", { signal, query: { after: next } });
+    items.push(...page.data.items);
+    warnings.push(...(page.warnings ?? []));
+    next = page.data.next;
   } while (next && items.length < ITEMS_MAX);
   items.sort((a, b) => a.due.localeCompare(b.due) || a.path.localeCompare(b.path));
-  return { items, next };
+  return { items, next, warnings };
 }
 
 export function Attention() {
@@ -43,7 +46,7 @@ export function Attention() {
   return (
     <Page
       title="Attention"
-      description="Overdue revocations and rotations, and what expires within 30 days, in this namespace and below."
+      description="Overdue revocations and rotations, fallbacks in use, and what expires within 30 days, in this namespace and below."
       actions={<Button onClick={report.reload}>Check again</Button>}
     >
       {report.data?.next && (
@@ -51,6 +54,9 @@ export function Attention() {
           The list is incomplete. Select a namespace, or run <code>holdfast operator attention</code>.
         </Alert>
       )}
+      {report.data?.warnings.map((warning) => (
+        <Alert key={warning}>{warning}</Alert>
+      ))}
       <Card flush>
         <Async query={report}>{({ items }) => <Items rows={items} />}</Async>
       </Card>
