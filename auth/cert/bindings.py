@@ -14,6 +14,7 @@ from cryptography.x509.oid import NameOID
 
 from holdfast.auth.cert.chains import CHAIN_MAX, UNREADABLE, has_signed, is_authority, verify_chain
 from holdfast.auth.cert.ocsp_check import SERVERS_MAX
+from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common.descriptions import DISPLAY_NAME_BYTES_MAX
@@ -160,7 +161,7 @@ class ClientCertificate:
     def name(self) -> str:
         """The common name, or else the first SAN. Raises LoginRejected."""
         name = next(iter((*filter(None, [self.common_name]), *self.uris, *self.dns, *self.emails)), "")
-        if not name or not name.isprintable() or len(name.encode()) > NAME_BYTES_MAX:
+        if not is_valid_alias(name, NAME_BYTES_MAX):
             raise LoginRejected("the certificate has no name, or its name is too long or has control characters")
         return name
 

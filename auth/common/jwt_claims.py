@@ -9,6 +9,7 @@ from typing import Annotated, Any
 import jwt
 import msgspec
 
+from holdfast.auth.common.alias_names import is_valid_alias
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import AnyRole, Constraints, empty_risks, never_matches, template_risks
 from holdfast.common import insecure
@@ -227,10 +228,10 @@ def claim(claims: Mapping[str, Any], name: str) -> Any:
     return value
 
 
-def groups(role: Role, claims: Mapping[str, Any]) -> tuple[str, ...] | None:
-    """Return the groups in a JWT, or None if the role has no groups_claim. Raises LoginRejected."""
+def groups(role: Role, claims: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the groups in a JWT, which are none if the role has no groups_claim. Raises LoginRejected."""
     if not role.groups_claim:
-        return None
+        return ()
     names = claim(claims, role.groups_claim)
     if names is None:
         return ()
@@ -260,7 +261,7 @@ def user(role: Role, claims: Mapping[str, Any]) -> str:
     value = claim(claims, role.user_claim)
     if not isinstance(value, str) or not value:
         raise LoginRejected("the claim in user_claim is missing, empty or not a string")
-    if not value.isprintable() or len(value.encode()) > NAME_BYTES_MAX:
+    if not is_valid_alias(value, NAME_BYTES_MAX):
         raise LoginRejected("the claim in user_claim is too long or has control characters")
     return value
 

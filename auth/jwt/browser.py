@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import json
 from collections.abc import Mapping
 from typing import Any, TypeVar
 from urllib.parse import urlencode
@@ -17,7 +18,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.auth.common import jwt_keys as key_source
-from holdfast.auth.common.http_client import LOOPBACK, fetch_json, split
+from holdfast.auth.common.http_client import LOOPBACK, fetch, fetch_json, split
 from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
@@ -30,6 +31,15 @@ VALID_S = 300
 
 COMMAND_URI = "http://localhost:8250/oidc/callback"
 """The callback URL of the command-line client, as in Vault."""
+
+_WHO = "the OIDC provider"
+_BASIC = "client_secret_basic"
+_POST = "client_secret_post"
+
+_GRANT_ERRORS = ("invalid_grant", "authorization_pending", "slow_down", "access_denied", "expired_token")
+"""The OAuth errors that concern a login, and not the client's credentials."""
+
+_Pairs = tuple[tuple[str, str], ...]
 
 BEGIN: Mapping[str, Field] = {
     "role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE),
@@ -168,7 +178,7 @@ async def exchange_code(ctx: HandlerContext, view: StorageView, config: Config, 
     }
     url = str((await key_source.fetch_discovery_document(ctx, view, config)).get("token_endpoint", ""))
     key_source.check_discovered_url(url, config.discovery_url)
-    return tokens_in(await ctx.compute(post_form, url, config, tuple(body.items())), "the authorization code")
+    return tokens_in(await post_as_client(ctx, view, config, url, tuple(body.items())), "the authorization code")
 
 
 def tokens_in(response: Mapping[str, Any], grant: str) -> Tokens:
@@ -178,13 +188,47 @@ def tokens_in(response: Mapping[str, Any], grant: str) -> Tokens:
     return Tokens(response["id_token"], str(response.get("access_token") or ""))
 
 
-def post_form(url: str, config: Config, body: tuple[tuple[str, str], ...]) -> dict[str, Any]:
-    """POST a form to the provider and return the response, even an OAuth error. Blocks. Raises Unavailable."""
-    headers = [("Content-Type", "application/x-www-form-urlencoded")]
+async def post_as_client(
+    ctx: HandlerContext, view: StorageView, config: Config, url: str, form: _Pairs
+) -> dict[str, Any]:
+    """POST a form with the client's credentials, and return the response, even an OAuth error. Raises Unavailable."""
+    discovery = await key_source.fetch_discovery_document(ctx, view, config)
+    supported = discovery.get("token_endpoint_auth_methods_supported")
+    prefers_post = isinstance(supported, list) and _POST in supported and _BASIC not in supported
+    methods = (_POST, _BASIC) if prefers_post else (_BASIC, _POST)
+    response: dict[str, Any] = await ctx.compute(_post_form, url, config, form, *methods)
+    return response
+
+
+def _post_form(url: str, config: Config, form: _Pairs, preferred: str, other: str) -> dict[str, Any]:
+    """Try both authentication methods, because discovery does not tell which one this client is registered with."""
     if config.client_secret:
-        presented = urlencode({config.client_id: config.client_secret}).replace("=", ":", 1)
-        headers.append(("Authorization", f"Basic {base64.b64encode(presented.encode()).decode()}"))
-    return fetch_json("the OIDC provider", url, config.ca_pem, urlencode(body), headers, rejections=(400,), told=True)
+        body, headers = _authenticated(config, form, preferred)
+        first = json_object(fetch(_WHO, url, config.ca_pem, body.encode(), headers, (400, 401, 403, 422), told=True))
+        if first.keys() & {"id_token", "access_token", "device_code"} or first.get("error") in _GRANT_ERRORS:
+            return first
+    body, headers = _authenticated(config, form, other)
+    return fetch_json(_WHO, url, config.ca_pem, body, headers, rejections=(400,), told=True)
+
+
+def _authenticated(config: Config, form: _Pairs, method: str) -> tuple[str, _Pairs]:
+    """Return a request's body and headers, with the client secret, if any, in one of them (RFC 6749, 2.3.1)."""
+    headers = (("Accept", "application/json"), ("Content-Type", "application/x-www-form-urlencoded"))
+    if not config.client_secret:
+        return urlencode(form), headers
+    if method == _POST:
+        return urlencode((*form, ("client_secret", config.client_secret))), headers
+    credentials = urlencode({config.client_id: config.client_secret}).replace("=", ":", 1)
+    return urlencode(form), (*headers, ("Authorization", f"Basic {base64.b64encode(credentials.encode()).decode()}"))
+
+
+def json_object(body: bytes | None) -> dict[str, Any]:
+    """Return the JSON object in a response, or an empty one if it has none."""
+    try:
+        document = json.loads(body or b"")
+    except (ValueError, RecursionError):
+        return {}
+    return document if isinstance(document, dict) else {}
 
 
 def _same(wanted: str, allowed: str) -> bool:

@@ -13,7 +13,7 @@ from holdfast.auth.common.jwt_claims import Role
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.jwt import browser
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Text
-from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Rejected
 
 POLL: Mapping[str, Field] = {
     "state": Text("The state value that oidc/auth_url returned for this login.", required=True, bytes_max=8192),
@@ -34,7 +34,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
     """Start a login and return the verification URL, user code, poll interval and state. Raises Unavailable."""
     place = await _endpoint(ctx, view, config, "device_authorization_endpoint")
     body = (("client_id", config.client_id), *browser.role_parameters(role).items())
-    response = await ctx.compute(browser.post_form, place, config, body)
+    response = await browser.post_as_client(ctx, view, config, place, body)
     try:
         expires_at = int(ctx.now.timestamp()) + int(response["expires_in"])
         state = State(
@@ -46,7 +46,7 @@ async def begin(ctx: HandlerContext, view: StorageView, config: Config, name: st
         )
         every_s = int(response.get("interval", _INTERVAL_S))
     except (KeyError, TypeError, ValueError):
-        raise Unavailable(
+        raise Rejected(
             "the provider returned no device code: check that it allows the device flow for this client"
         ) from None
     url = key_source.check_discovered_url(presented[0], config.discovery_url)
@@ -62,7 +62,7 @@ async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config)
     state = browser.opened(ctx, config, State)
     url = await _endpoint(ctx, view, config, "token_endpoint")
     body = (("grant_type", _GRANT), ("device_code", state.code), ("client_id", config.client_id))
-    response = await ctx.compute(browser.post_form, url, config, body)
+    response = await browser.post_as_client(ctx, view, config, url, body)
     problem = response.get("error")
     if problem in ("authorization_pending", "slow_down"):
         raise FailedPrecondition(f"{problem}: the user has not logged in yet; retry in a few seconds")
@@ -72,5 +72,5 @@ async def poll_for_token(ctx: HandlerContext, view: StorageView, config: Config)
 async def _endpoint(ctx: HandlerContext, view: StorageView, config: Config, name: str) -> str:
     url = str((await key_source.fetch_discovery_document(ctx, view, config)).get(name, ""))
     if not url:
-        raise Unavailable(f"the provider has no {name}, so it does not support the device flow")
+        raise Rejected(f"the provider has no {name}, so it does not support the device flow")
     return key_source.check_discovered_url(url, config.discovery_url)

@@ -26,7 +26,7 @@ from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
-from holdfast.auth.jwt import browser, device, posted, providers
+from holdfast.auth.jwt import browser, device, posted, providers, userinfo
 from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
     FeatureLevel,
@@ -290,7 +290,9 @@ async def _complete(
     if isinstance(state, browser.State) and id_claims.get("nonce") != state.nonce:
         raise LoginRejected("the nonce claim does not match")
     proof = SingleUse(state.verifier if isinstance(state, browser.State) else state.code, state.expires)
-    login = await _login_of(ctx, role, state.role, config, id_claims, tokens.access_token, is_oidc=True)
+    merged = await userinfo.merge_claims(ctx, view, config, role, id_claims, tokens.access_token)
+    role = userinfo.without_unusable_mappings(role, id_claims, merged)
+    login = await _login_of(ctx, role, state.role, config, merged, tokens.access_token, is_oidc=True)
     return msgspec.structs.replace(login, single_use=proof)
 
 

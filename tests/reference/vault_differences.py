@@ -40,6 +40,10 @@ credentials are not sent to another server. | Security: the right to write a con
 | Security: Vault ignores its restrictions there. |
 | [LDAP login](../auth-methods/ldap.md) | `groupattr` names groups even if the server spells it in another letter \
 case. Vault then uses only their DNs. | Security: a mapping of either name may deny access. |
+| [OIDC login](../auth-methods/jwt.md) | `claim_mappings` skips a list or object that only UserInfo has. Vault rejects \
+the login. | Compatibility: the ID token alone is accepted. |
+| [JWT and certificate logins](../auth-methods/README.md) | A user's name cannot have control characters. \
+| Security: it is shown in terminals. |
 | [External groups](../concepts/identity.md#external-groups) | Renewing a JWT, OIDC, Azure or GCP token keeps the \
 memberships of the entity's last login. Vault restores those of the token's own login. \
 | Security: a former member could rejoin a group by renewing an old token. |

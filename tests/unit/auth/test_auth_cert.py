@@ -408,3 +408,9 @@ async def test_renewal_needs_the_same_key_if_insecure_settings_are_forbidden(
     assert await node.auth("auth/token/renew-self", {}, token=token, certificates=held.chain)
     with pytest.raises(FailedPrecondition, match="client certificate"):
         await node.auth("auth/token/renew-self", {}, token=token, certificates=authority.issue().chain)
+
+
+async def test_common_name_may_have_any_space_but_no_control_character(authority: Authority) -> None:
+    node = await node_with(authority)
+    assert (await login(node, authority.issue("a\u3000b")))["metadata"]["common_name"] == "a\u3000b"
+    assert "control characters" in await refused(node, authority.issue("a\x1bb"))
