@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.client.upgrade import checks
+from holdfast.client.upgrade import access_checks, checks
+from holdfast.client.upgrade.access_checks import in_vault_mode
 
 
 class Change(NamedTuple):
@@ -30,6 +31,42 @@ PRECONDITIONS = (
 )
 
 CHANGES: Mapping[str, Sequence[Change]] = {
+    "0.5.0": (
+        Change(
+            "external groups",
+            access_checks.logins_without_groups,
+            "These logins end the user's memberships in the mount's groups, with their grants, denials and MFA.",
+        ),
+        Change(
+            "LDAP groups",
+            access_checks.ldap_group_attributes,
+            "Groups without this attribute now apply: review their mappings and aliases.",
+        ),
+        Change("LDAP searches", access_checks.ldap_connections, "Logins and connections that failed may now succeed."),
+        Change(
+            "OIDC UserInfo",
+            access_checks.userinfo_roles,
+            "These claims can come from UserInfo, whose values replace the ID token's in Vault mode.",
+        ),
+        Change("JWT, OIDC and cert logins", "your identity providers"),
+        Change(
+            "token CIDRs",
+            in_vault_mode(access_checks.token_cidrs),
+            "These tokens no longer inherit their creator's CIDRs: set token_bound_cidrs in a role.",
+        ),
+        Change("token roles", in_vault_mode(access_checks.token_roles), "Review these roles and their clients."),
+        Change(
+            "token periods",
+            in_vault_mode(access_checks.token_periods),
+            "Raise max_lease_ttl at sys/auth/token/tune, or renew more often.",
+        ),
+        Change(
+            "mixed-case grants",
+            in_vault_mode(checks.policies("mixed_case")),
+            "These rules no longer need a grant of the lowercase path: remove those that must not apply.",
+        ),
+        Change("deleted transit keys", _CLIENTS),
+    ),
     "0.4.0": (
         Change("default TTL", checks.default_ttls, "Credentials without a TTL last 768h: set default_lease_ttl."),
         Change("imports from OpenBao", "the source of the import"),
@@ -42,7 +79,12 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("irrevocable leases", checks.irrevocable_leases, "Their revocation will be retried, and may succeed."),
         Change("disabling a mount", _CLIENTS),
         Change("moving a mount", _CLIENTS),
-        Change("revocation by prefix", _CLIENTS),
+        Change(
+            "revocation by prefix",
+            checks.performance_replication,
+            "lease revoke -prefix fails while another cluster has such leases. To judge only this cluster, pass -local"
+            " or set HOLDFAST_REVOKE_LOCAL=true.",
+        ),
         Change("sys/renew, sys/revoke", "your policies for single leases"),
         Change(
             "Redis and Valkey",
@@ -119,5 +161,5 @@ CHANGES: Mapping[str, Sequence[Change]] = {
 }
 """By the last release that has the earlier behaviour."""
 
-SUPPORTED_LEVELS = {"0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
+SUPPORTED_LEVELS = {"0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
 """The highest feature level of each release, by which a member's release is recognized."""

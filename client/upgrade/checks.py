@@ -22,7 +22,7 @@ Findings = Iterator[str | Outage]
 Check = Callable[[Survey], Findings]
 
 REJECTED_POSTGRESQL_OPTION = re.compile(r"(?:^|[?&\s])(sslkeylogfile|servicefile|oauth_\w+)\s*=")
-_DEFAULT_TTL_S = 768 * 3600
+DEFAULT_TTL_S = 768 * 3600
 _ROLE_FOLDERS = {
     **dict.fromkeys(("auth/approle", "auth/aws", "auth/azure", "auth/gcp"), ("role/",)),
     **dict.fromkeys(("auth/jwt", "auth/oidc", "auth/kubernetes"), ("role/",)),
@@ -106,7 +106,7 @@ def default_ttls(survey: Survey) -> Findings:
     if survey.read("sys/config/vault-mode").get("enabled"):
         for mount in survey.mounts():
             config = mount.entry.get("config") or {}
-            if config.get("max_lease_ttl", 0) > _DEFAULT_TTL_S and not config.get("default_lease_ttl"):
+            if config.get("max_lease_ttl", 0) > DEFAULT_TTL_S and not config.get("default_lease_ttl"):
                 yield mount.path
     yield from settings("default_ttl")(survey)
 
@@ -141,7 +141,8 @@ def redis_connections(survey: Survey) -> Findings:
                 yield path
 
 
-def _roles(survey: Survey, *types: str) -> Iterator[tuple[str, dict[str, Any]]]:
+def roles(survey: Survey, *types: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the path and the data of every role of these auth methods."""
     for mount in survey.mounts(*types):
         for folder in _ROLE_FOLDERS[mount.type]:
             yield from survey.objects(mount.path + folder)
@@ -149,17 +150,17 @@ def _roles(survey: Survey, *types: str) -> Iterator[tuple[str, dict[str, Any]]]:
 
 def unconstrained_roles(survey: Survey) -> Findings:
     """Find the roles that may have lost their only constraint, which is not stored."""
-    for path, role in _roles(survey, "auth/cert"):
+    for path, role in roles(survey, "auth/cert"):
         if role and not any(value for name, value in role.items() if name.startswith(("allowed_", "required_"))):
             yield f"{path}: no constraint"
-    for path, role in _roles(survey, "auth/jwt", "auth/oidc"):
+    for path, role in roles(survey, "auth/jwt", "auth/oidc"):
         if role and not role.get("bound_audiences"):
             yield f"{path}: no bound_audiences"
 
 
 def joined_policy_names(survey: Survey) -> Findings:
     """Find the roles with a policy name that contains a comma."""
-    for path, role in _roles(survey, *_ROLE_FOLDERS):
+    for path, role in roles(survey, *_ROLE_FOLDERS):
         for name, value in role.items():
             if "policies" in name and isinstance(value, list) and any("," in policy for policy in value):
                 yield f"{path}: {name}"
@@ -189,7 +190,7 @@ def outbound_logins(survey: Survey) -> Findings:
         config = survey.read(f"{mount.path}config")
         if any(config.get(name) for name in ("jwks_url", "oidc_discovery_url", "kubernetes_host")):
             yield f"{mount.path}config"
-    yield from (path for path, role in _roles(survey, "auth/cert") if role.get("ocsp_enabled"))
+    yield from (path for path, role in roles(survey, "auth/cert") if role.get("ocsp_enabled"))
 
 
 def oidc_issuers(survey: Survey) -> Findings:
@@ -209,6 +210,14 @@ def replication(survey: Survey) -> Findings:
     for kind, status in survey.read("sys/replication/status").items():
         if status["mode"] != "disabled":
             yield f"sys/replication/{kind}: {status['mode']}"
+
+
+def performance_replication(survey: Survey) -> Findings:
+    """Find replication whose clusters each have their own leases."""
+    status = survey.read("sys/replication/status").get("performance", {})
+    # A primary that has only DR secondaries reports this mode too.
+    if status.get("mode") == "secondary" or status.get("known_secondaries") or status.get("invited"):
+        yield f"sys/replication/performance: {status['mode']}"
 
 
 def fencing(survey: Survey) -> Findings:

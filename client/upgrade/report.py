@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 
 from holdfast.client.upgrade.changes import CHANGES, PRECONDITIONS, SUPPORTED_LEVELS, Change
@@ -40,7 +41,8 @@ class Report:
 def check_upgrade(survey: Survey) -> Report:
     """Check a cluster. Raises HoldfastError if its release cannot be read."""
     level = _lowest_supported_level(survey)
-    releases = [release for release in CHANGES if level <= SUPPORTED_LEVELS[release]]
+    version = _lowest_version(survey)
+    releases = [release for release in CHANGES if level <= SUPPORTED_LEVELS[release] and version <= _minor(release)]
     changes = [*PRECONDITIONS, *(change for release in releases for change in CHANGES[release])]
     return Report(releases, [_run(change, survey) for change in changes])
 
@@ -57,6 +59,16 @@ def _lowest_supported_level(survey: Survey) -> int:
             f" and sys/storage/raft/configuration ({error.message})"
         ) from None
     return int(min(member["supported_level"] or status["level"] for member in status["members"]))
+
+
+def _lowest_version(survey: Survey) -> tuple[int, ...]:
+    """Return the oldest member's version, which tells releases of one level apart. An unknown one sorts first."""
+    members = survey.read("sys/ha-status").get("nodes", ())
+    return min((_minor(member.get("version", "")) for member in members), default=())
+
+
+def _minor(version: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall(r"\d+", version)[:2]))
 
 
 def _run(change: Change, survey: Survey) -> Result:

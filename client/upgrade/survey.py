@@ -33,6 +33,7 @@ class Survey:
         """What the current check could not read, and why."""
         self._review = review
         self._responses: dict[str, dict[str, Any] | HoldfastError] = {}
+        self._policy_review: dict[str, Any] | None = None
 
     def read(self, path: str) -> dict[str, Any]:
         """Return a path's data, or nothing if it is missing or unreadable. A path that ends in "/" is listed."""
@@ -93,7 +94,9 @@ class Survey:
             for mount in self.mounts()
             if not is_kv_v1(mount)
         ]
-        return self._review(["policies"], {"policies": policies, "mounts": mounts})
+        if self._policy_review is None:  # the reads above are repeated, so that each check reports their gaps
+            self._policy_review = self._review(["policies"], {"policies": policies, "mounts": mounts})
+        return self._policy_review
 
 
 def is_kv_v1(mount: Mount) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the policy rules that grant less than in release 0.3.0.
+"""Finds the policy rules whose grants differ from those of an earlier release.
 
 Each policy is evaluated alone, on one sample path for each rule and route. A token's other policies may supply the
 missing grant, so the result can name too much.
@@ -15,8 +15,8 @@ from typing import NamedTuple
 from holdfast.core.mounts.undeclared_parameters import Endpoint
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.policy import rules
-from holdfast.core.policy.acl import AccessRequest, Acl
-from holdfast.core.policy.effects import NOT_GRANTING, applicable_effects
+from holdfast.core.policy.acl import AccessRequest, Acl, Decision
+from holdfast.core.policy.effects import NOT_GRANTING, applicable_effects, restricts_other_spelling
 from holdfast.core.policy.extensions import EXTENSIONS, Extension, extension_of
 from holdfast.core.policy.patterns import overlaps
 from holdfast.core.request import Operation
@@ -38,6 +38,9 @@ class _Route(NamedTuple):
 def review_policies(policies: Sequence[Sequence[str]], mounts: Sequence[Sequence[str]]) -> dict[str, list[str]]:
     """Describe the affected rules. policies: each namespace, name and text. mounts: each namespace, path and type."""
     routes = _extension_routes()
+    caseless = _caseless_routes()
+    mixed_case: list[str] = []
+    orphans: list[str] = []
     wildcards: list[str] = []
     lists: list[str] = []
     for namespace, name, text in policies:
@@ -53,7 +56,16 @@ def review_policies(policies: Sequence[Sequence[str]], mounts: Sequence[Sequence
                     wildcards.append(f"{rule} may no longer grant {', '.join(lost)}")
                 if kind == "kv" and _hides_subfolders(acl, pattern, prefix + path):
                     lists.append(f"{rule} grants no list on the subfolders")
-    return {"wildcards": wildcards, "recursive_lists": lists}
+                if _grants_only_mixed_case(acl, pattern, prefix + path, caseless[kind]):
+                    mixed_case.append(rule)
+                if kind == "auth/token" and _creates_orphans(acl, pattern, prefix + path):
+                    orphans.append(rule)
+    return {
+        "wildcards": wildcards,
+        "recursive_lists": lists,
+        "mixed_case": list(dict.fromkeys(mixed_case)),
+        "orphan_creation": list(dict.fromkeys(orphans)),
+    }
 
 
 def _rendered(rule: rules.Rule) -> rules.Rule:
@@ -77,6 +89,38 @@ def _extension_routes() -> Mapping[str, list[_Route]]:
         creation = Effect("token.create", "update create")
         routes["auth/token"].append(_Route(extension.pattern, Operation.UPDATE, extension, [creation]))
     return routes
+
+
+def _caseless_routes() -> Mapping[str, list[str]]:
+    routes: dict[str, list[str]] = defaultdict(list, sys=["policies/acl/{name...}", "policy/{name...}"])
+    for plugin in plugins.load(()):
+        kind = f"auth/{plugin.type}" if plugin.kind == "auth" else plugin.type
+        routes[kind] += [path.pattern for path in plugin.engine.paths() if path.caseless]
+    return routes
+
+
+def _grants_only_mixed_case(acl: Acl, pattern: str, mount: str, routes: Sequence[str]) -> bool:
+    """Return whether a rule grants a case-insensitive name whose lowercase path the policy does not grant or deny.
+
+    A template counts, because its value may have capital letters.
+    """
+    if pattern == pattern.lower():
+        return False
+    for route in routes:
+        path = route.replace("...}", "}").format_map(_captures(route, _sample_segments(pattern, mount)))
+        for operation in Operation:
+            own = _decide(acl, mount + path, operation)
+            lowercase = _decide(acl, mount + path.lower(), operation)
+            is_granted = _granting_pattern(acl, mount + path, operation) == pattern
+            if is_granted and lowercase.reason in NOT_GRANTING and not restricts_other_spelling(lowercase, own):
+                return True
+    return False
+
+
+def _creates_orphans(acl: Acl, pattern: str, mount: str) -> bool:
+    with_sudo = acl.decide(AccessRequest(f"{mount}create", Operation.UPDATE, sudo=True))
+    routes = ("create-orphan",) if with_sudo.reason in NOT_GRANTING else ("create-orphan", "create")
+    return any(_granting_pattern(acl, mount + route, Operation.UPDATE) == pattern for route in routes)
 
 
 def _lost_paths(acl: Acl, pattern: str, namespace: str, mount: str, routes: Sequence[_Route]) -> Iterator[str]:
@@ -121,8 +165,12 @@ def _captures(route: str, segments: Sequence[str]) -> Mapping[str, str]:
     return captures
 
 
-def _granting_pattern(acl: Acl, path: str, operation: Operation) -> str | None:
+def _decide(acl: Acl, path: str, operation: Operation) -> Decision:
     if operation is Operation.LIST:
         path = path.removesuffix("/") + "/"
-    decision = acl.decide(AccessRequest(path, operation))
+    return acl.decide(AccessRequest(path, operation))
+
+
+def _granting_pattern(acl: Acl, path: str, operation: Operation) -> str | None:
+    decision = _decide(acl, path, operation)
     return None if decision.deciding is None or decision.reason in NOT_GRANTING else decision.deciding.pattern

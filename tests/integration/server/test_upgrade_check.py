@@ -10,6 +10,7 @@ from support.released import install
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
+from holdfast.client.sync import Client
 
 pytestmark = pytest.mark.slow
 
@@ -67,6 +68,57 @@ AFFECTED = {
     ),
 }
 
+JWT_ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "a"}
+OIDC_ROLE = {"role_type": "oidc", "user_claim": "sub", "allowed_redirect_uris": "http://localhost/"}
+BOUND_ROLE = {"orphan": True, "token_bound_cidrs": "127.0.0.0/8"}
+LOGINS: dict[str, dict[str, Any]] = {
+    **{f"sys/auth/{kind}": {"type": kind} for kind in ("approle", "jwt", "oidc", "ldap", "kerberos")},
+    "auth/jwt/role/plain": JWT_ROLE,
+    "auth/jwt/role/grouped": JWT_ROLE | {"groups_claim": "groups"},
+    "auth/oidc/role/plain": OIDC_ROLE,
+    "auth/oidc/role/mapped": OIDC_ROLE | {"claim_mappings": {"email": "email"}},
+    "auth/ldap/config": {"url": "ldap://127.0.0.1:1", "groupdn": "o=x", "groupattr": "memberOf", "upndomain": "a.test"},
+    "auth/kerberos/config/ldap": {"url": "ldap://127.0.0.1:1/", "groupdn": "o=x", "max_page_size": 5},
+    "auth/token/roles/unchanged": BOUND_ROLE,
+    "auth/token/roles/bare": BOUND_ROLE | {"token_no_default_policy": True},
+    "auth/token/roles/jobs": {"disallowed_policies_glob": "def*"},
+    "auth/token/roles/yearly": BOUND_ROLE | {"token_period": "9000h"},
+    "sys/policies/acl/billing": {"policy": 'path "auth/approle/role/Billing/*" { capabilities = ["update"] }'},
+    "sys/policies/acl/orphans": {"policy": 'path "auth/token/create-orphan" { capabilities = ["update"] }'},
+}
+AFFECTED_LOGINS = {
+    "external groups": ["apps/auth/jwt/role/plain: no groups_claim"],
+    "LDAP groups": ["apps/auth/ldap/config: groupattr=memberOf"],
+    "LDAP searches": [
+        "apps/auth/kerberos/config/ldap: url has a path",
+        "apps/auth/kerberos/config/ldap: max_page_size",
+        "apps/auth/ldap/config: upndomain without binddn",
+    ],
+    "OIDC UserInfo": ["apps/auth/oidc/role/mapped: email"],
+}
+AFFECTED_IN_VAULT_MODE = {
+    "token CIDRs": ["apps/auth/token/roles/jobs", 'apps/sys/policies/acl/orphans: "auth/token/create-orphan"'],
+    "token roles": [
+        "apps/auth/token/roles/bare: tokens can get the default policy",
+        "apps/auth/token/roles/jobs: a request with the default policy is rejected; no_parent is ignored",
+        "apps/auth/token/roles/yearly: batch tokens ignore token_period",
+    ],
+    "token periods": ["apps/auth/token/roles/yearly: token_period exceeds 2764800 s"],
+    "mixed-case grants": ['apps/sys/policies/acl/billing: "auth/approle/role/Billing/*"'],
+}
+
+
+def write_logins(client: Client) -> None:
+    client.logical.write("sys/namespaces/apps", {})
+    for path, data in LOGINS.items():
+        client.logical.write(f"apps/{path}", data)
+    alias = {
+        "name": "ops",
+        "mount_accessor": client.logical.read("apps/sys/auth").data["jwt/"]["accessor"],
+        "canonical_id": client.logical.write("apps/identity/group", {"type": "external"}).data["id"],
+    }
+    client.logical.write("apps/identity/group-alias", alias)
+
 
 def check(running: Running, *flags: str, code: int = 0, **environment: str) -> dict[str, Any]:
     output = Holdfast(running)("operator upgrade-check -format=json", *flags, code=code, **environment)
@@ -123,10 +175,17 @@ def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration(
         client.logical.write("sys/mounts/database", {"type": "database"})
         cache = {"plugin_name": "redis-database-plugin", "host": "127.0.0.1", "port": 1, "verify_connection": False}
         client.logical.write("database/config/cache", cache | {"username": "a", "password": "b"})
+        client.logical.write("sys/replication/performance/primary/enable", {})
+        client.logical.write("sys/replication/performance/primary/secondary-token", {"id": "west"})
+        write_logins(client)
         results = check(running)
+        assert {area: results[area]["affected"] for area in AFFECTED_LOGINS} == AFFECTED_LOGINS
+        assert results["revocation by prefix"]["affected"] == ["sys/replication/performance: primary"]
+        assert "HOLDFAST_REVOKE_LOCAL" in results["revocation by prefix"]["advice"]
         assert results["Redis and Valkey"]["affected"] == ["database/config/cache"]
         assert results["default TTL"]["affected"] == ["secret/"]
         assert "wildcards" not in results
+        running.set_vault_mode(enabled=False)
 
         token = client.logical.write("auth/token/create", {"policies": ["default"]}).auth["client_token"]
         assert "sudo on sys/feature-level" in Holdfast(running)("operator upgrade-check", code=2, HOLDFAST_TOKEN=token)
@@ -157,3 +216,22 @@ def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration(
 
         assert "node node-1 needs an upgrade" in Holdfast(running)("operator feature-level raise", code=2)
         Holdfast(running)("operator feature-level raise -level=3")
+
+
+def test_check_of_0_5_0_names_the_affected_roles_and_policies_until_the_upgrade() -> None:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.5.0")) as running, running.client() as client:
+        write_logins(client)
+        for vault_mode, expected in ((False, AFFECTED_LOGINS), (True, AFFECTED_LOGINS | AFFECTED_IN_VAULT_MODE)):
+            running.set_vault_mode(enabled=vault_mode)
+            results = check(running)
+            del results["members"]
+            assert {area: result["affected"] for area, result in results.items() if result["affected"]} == expected
+            assert [gap for area in expected for gap in results[area]["not_checked"]] == []
+            assert "default TTL" not in results
+
+        (node,) = running.cluster.nodes
+        node.kill()
+        install(node, None)
+        running.restart([node])
+        eventually(lambda: client.kv.put("upgraded", {"a": "b"}), "the upgraded node serves")
+        assert set(check(running)) == {"members", "configuration"}

@@ -35,6 +35,30 @@ def test_rules_that_grant_less_are_named(rules: dict[str, str], expected: str) -
     assert expected in findings if expected else not findings
 
 
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        ({"auth/Apps/role/Billing/secret-id": "update"}, "mixed_case"),
+        ({"auth/+/role/Bill*": "read"}, "mixed_case"),
+        ({"auth/Apps/role/{{identity.entity.name}}/*": "update"}, "mixed_case"),
+        ({"sys/policies/acl/Team": "read"}, "mixed_case"),
+        ({"auth/Apps/role/Billing": "update", "auth/Apps/role/*": "read"}, "mixed_case"),
+        ({"auth/Apps/role/Billing": "read", "auth/Apps/role/billing": "read"}, ""),
+        ({"auth/Apps/role/Billing": "read", "auth/Apps/role/billing": "deny"}, ""),
+        ({"auth/Apps/role/Billing": "deny"}, ""),
+        ({"auth/Apps/role/*": "read", "secret/data/Billing": "read"}, ""),
+        ({"auth/token/create*": "update"}, "orphan_creation"),
+        ({"auth/token/create": "update sudo"}, "orphan_creation"),
+        ({"auth/token/create": "update"}, ""),
+    ],
+)
+def test_rules_that_grant_more_are_named(rules: dict[str, str], expected: str) -> None:
+    text = "\n".join(f'path "{path}" {{ capabilities = {names.split()} }}' for path, names in rules.items())
+    mounts = [*MOUNTS, ("", "auth/Apps/", "auth/approle"), ("", "auth/token/", "auth/token")]
+    review = review_policies([("", "app", text.replace("'", '"'))], mounts)
+    assert " ".join(name for name in ("mixed_case", "orphan_creation") for _ in review[name]) == expected
+
+
 def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path: Path) -> None:
     file = tmp_path / "vault.hcl"
     file.write_text(f"""
