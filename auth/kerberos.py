@@ -56,7 +56,7 @@ from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.request import RawBody
-from holdfast.proto.errors import InvalidArgument, Unavailable
+from holdfast.proto.errors import InvalidArgument, NotAttempted
 
 TIMEOUT_S = 5.0
 
@@ -281,9 +281,9 @@ def verify_ticket(token: bytes, keytab: bytes, service: str) -> TicketVerificati
             )
         said = msgspec.json.decode(ended.stdout, type=TicketVerification)
     except (OSError, ValueError, subprocess.SubprocessError) as error:
-        raise Unavailable(f"the ticket verification process failed: {type(error).__name__}") from None
+        raise NotAttempted(f"the ticket verification process failed: {type(error).__name__}") from None
     if gssapi.LIBRARY in said.problem:
-        raise Unavailable(said.problem)
+        raise NotAttempted(said.problem)
     return said
 
 

@@ -12,9 +12,8 @@ from functools import partial
 from typing import Any
 
 from holdfast.common.tls import describe_failure
-from holdfast.core.outbound.failures import transport_error
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
-from holdfast.core.plugin.helpers.ldap import connected
+from holdfast.core.plugin.helpers.ldap import connected, translate_failure
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
@@ -190,10 +189,9 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
                     failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
                     continue
                 except (exceptions.LDAPException, OSError) as error:
-                    failure = transport_error(
-                        error,
+                    failure = type(translate_failure(error))(
                         f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
-                        " server is running",
+                        " server is running"
                     )
                     break
                 yield connection

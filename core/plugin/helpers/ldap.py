@@ -15,9 +15,10 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 
 from holdfast.common.insecure import Risk, is_loopback
-from holdfast.common.tls import load_client_certificate
+from holdfast.common.tls import describe_failure, load_client_certificate
 from holdfast.core.outbound import attempts
 from holdfast.core.outbound.destinations import Outcome, url_address
+from holdfast.core.outbound.failures import transport_error
 from holdfast.core.outbound.threads import shut_down_at_deadline
 from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
 from holdfast.core.plugin.contract import HandlerContext, StorageView
@@ -26,7 +27,7 @@ from holdfast.core.plugin.fields import Boolean, Duration, Text
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.http_json import split, trust_of
 from holdfast.core.plugin.presentation import Format
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import InvalidArgument, NotAttempted, Rejected, Unavailable, Unreachable
 from holdfast.storage import compatibility
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -58,6 +59,9 @@ _SINCE_0_3 = (
     "insecure_tls",
     "dereference_aliases",
 )
+
+_OUTAGE_RESULTS = (51, 52, 80)
+"""The result codes busy, unavailable and other, which is an internal error (RFC 4511)."""
 
 E = TypeVar("E", bound="LdapEndpoint")
 
@@ -263,6 +267,20 @@ def connected(
             connection.unbind()
         if stream is not None:  # ldap3 leaves the socket open after a failed connection attempt
             stream.close()
+
+
+def translate_failure(error: Exception) -> Unavailable:
+    """Return the error for what `connected`, or a request on its connection, has raised."""
+    from ldap3.core.exceptions import LDAPCommunicationError, LDAPOperationResult, LDAPResponseTimeoutError
+
+    reason = "timed out" if attempts.is_caused_by(error, TimeoutError) else describe_failure(error)
+    if isinstance(error, LDAPOperationResult):
+        if error.result in _OUTAGE_RESULTS:
+            return Unreachable(f"the LDAP server cannot serve requests now ({reason}): retry later")
+        return Rejected(f"the LDAP server rejected a request ({reason}): check the configuration and binddn's rights")
+    if attempts.is_caused_by(error, (LDAPCommunicationError, LDAPResponseTimeoutError, OSError)):
+        return transport_error(error, f"the LDAP server cannot be reached: {reason}")
+    return NotAttempted(f"the LDAP request cannot be sent ({reason}): check the configuration")
 
 
 def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
