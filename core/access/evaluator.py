@@ -17,7 +17,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, decide_by_rule
 from holdfast.core.policy.engine import FindPath
-from holdfast.core.policy.evaluation import Outcome, evaluate, operation_spec
+from holdfast.core.policy.evaluation import Evaluator, Outcome
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Operation
@@ -104,13 +104,10 @@ class Evaluation:
 
     async def run(self, routes: Routes, access: AccessRequest) -> Outcome:
         """Apply the checks that admission applies before a handler runs."""
-        spec = operation_spec(routes.match(access.path, access.operation), access.operation)
-        if spec is not None and spec.action is not None and spec.action.allowed_as is not None:
-            operation, path = spec.action.allowed_as
-            access = msgspec.structs.replace(access, operation=operation, path=path)
-        if access.operation is Operation.LIST:
-            access = msgspec.structs.replace(access, path=access.path.removesuffix("/") + "/")
-        return await evaluate(self.decide, routes.match, access, self._prefix, vault_mode=self._acl.vault_mode)
+        evaluator = Evaluator(
+            decide=self.decide, match=routes.match, prefix=self._prefix, vault_mode=self._acl.vault_mode
+        )
+        return await evaluator.explain(access)
 
     async def decide(self, access: AccessRequest) -> Decision:
         """Evaluate the policies for one path of the request's namespace."""

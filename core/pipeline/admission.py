@@ -28,6 +28,7 @@ from holdfast.core.mounts.moved_keys import follow_moves
 from holdfast.core.mounts.router import MatchedPath, Route, Router
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import NO_ROUTE, mount_table
+from holdfast.core.mounts.vault_rights import vault_rights
 from holdfast.core.namespaces import NamespacePath, api_lock
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
@@ -36,18 +37,15 @@ from holdfast.core.pipeline.call import Admitted, Call, CallKind, HandOver, Targ
 from holdfast.core.pipeline.contexts import Contexts, view_of
 from holdfast.core.pipeline.credentials import CREDENTIAL_ROUTES, locate_credential
 from holdfast.core.pipeline.delegation import CallerDelegate, count_step
-from holdfast.core.pipeline.effect_guard import RESOLVABLE, RoutedRequest, access_request, wildcard_match
+from holdfast.core.pipeline.effect_guard import RoutedRequest, access_request
 from holdfast.core.pipeline.failures import attribute_to_route
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.batch_reads import BatchHandler
-from holdfast.core.plugin.contract import Action
-from holdfast.core.plugin.fields import Field
 from holdfast.core.policy import Policy
-from holdfast.core.policy.acl import AccessRequest, Decision, Reason
+from holdfast.core.policy.acl import AccessRequest
 from holdfast.core.policy.approvals import PendingRequest, requester_token
-from holdfast.core.policy.evaluation import NOT_GRANTED, access_in_vault_mode, operation_spec
+from holdfast.core.policy.evaluation import NOT_GRANTED, Evaluator, Outcome, access_in_vault_mode, operation_spec
 from holdfast.core.policy.guard import check_authorization, enforce_conditions, without_handler
-from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.reads.decision_cache import BatchRoute, DecisionCache, Session, find_decision
@@ -73,6 +71,10 @@ _PUTS = (Operation.UPDATE, Operation.CREATE)
 
 _CACHEABLE = (CallKind.CLIENT, CallKind.HANDED_OVER, CallKind.STREAM)
 
+_NOT_ALLOWED = (
+    "permission denied: the token's policies do not allow this request. Request a policy that does; sys/why-denied"
+    " shows which rule applied"
+)
 _GRANTED_IN_VAULT_MODE = (
     "The token has the capabilities that this path needs in Vault mode, which is off:"
     " see `holdfast operator vault-mode`"
@@ -300,10 +302,8 @@ class Admission:
             raise
         except HoldfastError as error:
             attribute_to_route(error, target)
-            if not (token is tokens.NOBODY or await self._needs_no_grant(target, token)):
-                access = await self._access_of_invalid(target, token)
-                call.trail.note_grant(access.operation)
-                call.trail.note_grant(access.operation, await self._check_policies(txn, token, access), token.scope.id)
+            if token is not tokens.NOBODY:
+                await self._authorize_invalid(target, token)
             raise
         route = admitted.route
         state = await import_state(txn)
@@ -317,20 +317,12 @@ class Admission:
             if is_shared and operation is Operation.UPDATE and not (request.token or route.fields or route.spec.reads):
                 self.decision_cache.put(admitted, operation, same_for_siblings=False)  # there are few such paths
             return admitted
-        if route.path_spec.every_token or (route.spec.delegates and await self._needs_no_grant(target, token)):
+        if route.path_spec.every_token:
             return admitted
-        sudo = route.path_spec.sudo
-        fields = route.spec.fields
-        decision = await self.decide(target, token, operation, sudo=sudo, action=route.spec.action, fields=fields)
-        decisions = [decision]
-        if route.path_spec.caseless:
-            lower = self._access(target, token, operation, route.mount_path + route.path.lower(), sudo, fields)
-            decisions.append(await self._check_policies(txn, token, lower))
-        routed = RoutedRequest(request, target, route, token)
-        of_effects = await self.contexts.effects.check_declared(routed, operation, decision)
-        decisions += of_effects or ()
-        granting = [decision] if not of_effects or wildcard_match(routed, decision) is None else decisions
-        if all(one.deciding is not None and Capability.SUDO in one.deciding.capabilities for one in granting):
+        outcome = await self.authorize(target, token, operation)
+        if not (decisions := outcome.decisions):
+            return admitted
+        if outcome.has_sudo:
             admitted = Admitted(target, token, route, _with_sudo(admitted.context))
         if call.kind is CallKind.AUTHORIZATION:
             admitted = without_handler(admitted)
@@ -344,11 +336,11 @@ class Admission:
             return await enforce_conditions(admitted, decisions, operation.value, node_id=node_id, random_bytes=random)
         if call.kind not in _CACHEABLE or route.spec.delegates or not is_shared:
             return admitted
-        if of_effects is not None and not operation.writes:
+        if outcome.effects and not operation.writes:
             return admitted  # the audit entries of cached reads have no effects
         if not (route.path_spec.caseless or any(one.deciding is None or one.deciding.conditional for one in decisions)):
-            is_plain = of_effects is None and operation is not Operation.LIST  # a list path is itself a folder
-            same_for_siblings = is_plain and decision.same_for_siblings and self.router.same_for_siblings(route)
+            is_plain = not outcome.effects and operation is not Operation.LIST  # a list path is itself a folder
+            same_for_siblings = is_plain and decisions[0].same_for_siblings and self.router.same_for_siblings(route)
             if route.spec.read_batch is not None:
                 await self._cache_for_batches(admitted, route.spec.read_batch, same_for_siblings=same_for_siblings)
             else:
@@ -414,71 +406,59 @@ class Admission:
         target_exists = exists is None or await txn.read_uncached(exists(context, view_of(txn, route)))
         return Operation.UPDATE if target_exists else Operation.CREATE
 
-    async def decide(
-        self,
-        target: Target,
-        token: AuthenticatedToken,
-        operation: Operation,
-        *,
-        sudo: bool,
-        action: Action | None,
-        fields: Mapping[str, Field] | None,
-    ) -> Decision:
-        """Return the decision for a request's own path, which may still require MFA or approval.
+    async def authorize(
+        self, target: Target, token: AuthenticatedToken, operation: Operation, *, sudo: bool = False
+    ) -> Outcome:
+        """Evaluate a request's policies. Raises PermissionDenied, unless MFA or an approval can resolve the denial.
 
-        action: the requested action, if any. fields: the declared parameters. Raises PermissionDenied.
+        sudo: require that capability, even if the route does not declare it.
         """
-        if action is not None and action.alias_of:
-            canonical = self._access(target, token, operation, action.alias_of)
-            if (await self.policy.decide(target.txn, token, canonical)).reason is Reason.DENIED:
-                raise PermissionDenied("permission denied: a policy denies this operation under its canonical path")
-        checked, path = (action and action.allowed_as) or (operation, None)
-        access = self._access(target, token, checked, path, sudo, fields)
-        try:
-            decision = await self._check_policies(target.txn, token, access)
-        except PermissionDenied as denial:
-            if await self._vault_mode_would_grant(target, token, access):
-                raise PermissionDenied(f"{denial.message}. {_GRANTED_IN_VAULT_MODE}") from None
-            raise
-        if target.vault_mode:
-            target.call.trail.note_grant(operation, decision, token.scope.id)
-        return decision
+        found = target.match if isinstance(target.match, MatchedPath) else None
+        access = self._access(target, operation, sudo=sudo)
+        evaluator = await self.contexts.effects.evaluator(target, token)
+        outcome = await evaluator.evaluate(found, access, target.call.request.operation)
+        if outcome.is_denied and not outcome.is_denied_elsewhere:
+            if await self._vault_mode_would_grant(evaluator, found, access):
+                raise PermissionDenied(f"{_NOT_ALLOWED}. {_GRANTED_IN_VAULT_MODE}")
+            raise PermissionDenied(_NOT_ALLOWED)
+        if outcome.decisions:
+            self.decision_cache.on_authorized(token, self.runtime.now())
+            if target.vault_mode:
+                target.call.trail.note_grant(operation, outcome.decisions[0], token.scope.id)
+        if found is not None:
+            await self.contexts.effects.enforce(target, found, outcome)
+        return outcome
 
-    async def _vault_mode_would_grant(self, target: Target, token: AuthenticatedToken, access: AccessRequest) -> bool:
+    async def _vault_mode_would_grant(
+        self, evaluator: Evaluator, found: MatchedPath | None, access: AccessRequest
+    ) -> bool:
         """Return whether a denied token has the capabilities that Vault requires on the route."""
-        if target.vault_mode or not isinstance(target.match, MatchedPath):
+        if evaluator.vault_mode or found is None:
             return False
-        in_vault = access_in_vault_mode(target.match, access)
-        return in_vault != access and (await self.policy.decide(target.txn, token, in_vault)).allowed
+        if vault_rights(found.endpoint) is None and not found.spec.caseless:
+            return False
+        in_vault = msgspec.structs.replace(evaluator, vault_mode=True)
+        return (await in_vault.evaluate(found, access_in_vault_mode(found, access))).decision.allowed
 
-    async def _check_policies(self, txn: Transaction, token: AuthenticatedToken, access: AccessRequest) -> Decision:
-        """Check the token's policies. Raise PermissionDenied, but return a denial that MFA or approval can resolve."""
-        decision = await self.policy.decide(txn, token, access)
-        if not decision.allowed and decision.reason not in RESOLVABLE:
-            raise PermissionDenied(
-                "permission denied: the token's policies do not allow this request. Request a policy that"
-                " does; sys/why-denied shows which rule applied"
-            )
-        self.decision_cache.on_authorized(token, access.now or self.runtime.now())
-        return decision
+    async def _authorize_invalid(self, target: Target, token: AuthenticatedToken) -> None:
+        """Raise PermissionDenied unless the caller may learn why its request is invalid."""
+        evaluator = await self.contexts.effects.evaluator(target, token)
+        found = target.match if isinstance(target.match, MatchedPath) else None
+        spec = operation_spec(found, target.call.request.operation)
+        access = await self._access_of_invalid(target, token)
+        outcome = await evaluator.evaluate(found if spec is not None and spec.delegates else None, access)
+        target.call.trail.note_grant(access.operation)
+        if outcome.is_denied:
+            raise PermissionDenied(_NOT_ALLOWED)
+        if outcome.decisions:
+            self.decision_cache.on_authorized(token, self.runtime.now())
+            target.call.trail.note_grant(access.operation, outcome.decision, token.scope.id)
 
-    def _access(
-        self,
-        target: Target,
-        token: AuthenticatedToken,
-        operation: Operation,
-        path: str | None = None,
-        sudo: bool = False,  # noqa: FBT001
-        fields: Mapping[str, Field] | None = None,
-    ) -> AccessRequest:
+    def _access(self, target: Target, operation: Operation, path: str = "", *, sudo: bool = False) -> AccessRequest:
         """Build the policy query for a request. path: replaces its own."""
         call = target.call
-        now = self.runtime.now()
-        is_approved = target.call.approval is not None
-        place = target.namespace_path if path is None else NamespacePath(target.namespace_path.scope, path)
-        return access_request(
-            call.request, place, token, operation, now, sudo=sudo, is_approved=is_approved, fields=fields
-        )
+        access = access_request(call.request, path or target.namespace_path.path, operation, self.runtime.now())
+        return msgspec.structs.replace(access, sudo=sudo, is_approved=call.approval is not None)
 
     async def _access_of_invalid(self, target: Target, token: AuthenticatedToken) -> AccessRequest:
         """Return the access that a caller needs to learn why its request is invalid.
@@ -493,7 +473,7 @@ class Admission:
             raise PermissionDenied("permission denied: no capability allows a HEAD request: use GET")
         if target.vault_mode and isinstance(found, MatchedPath) and (spec := operation_spec(found, operation)):
             if read_forms.names_folder(request.needs, found):
-                return self._access(target, token, operation, f"{target.namespace_path.path}/")
+                return self._access(target, operation, f"{target.namespace_path.path}/")
             route = found.route(spec, {})
             sudo = found.spec.sudo
             if not found.spec.own:
@@ -504,16 +484,7 @@ class Admission:
                     raise
                 except (HoldfastError, KeyError):
                     pass  # the existence check itself failed, or needs a parameter, so the write counts as an update
-        return self._access(target, token, operation, sudo=sudo)
-
-    async def _needs_no_grant(self, target: Target, token: AuthenticatedToken) -> bool:
-        """Return whether a request's operation declares `delegates`, and no rule grants or denies it."""
-        operation = target.call.request.operation
-        spec = target.match.spec.operations.get(operation) if isinstance(target.match, MatchedPath) else None
-        if spec is None or not spec.delegates:
-            return False
-        access = self._access(target, token, operation)
-        return (await self.policy.decide(target.txn, token, access)).reason in NOT_GRANTED
+        return self._access(target, operation, sudo=sudo)
 
     def consumes_use(self, target: Target) -> bool:
         """Return whether a read consumes a use of its token. Call `identify` first."""
@@ -592,7 +563,7 @@ class Admission:
             if isinstance(found := await self._find(target.call, target.txn, place, request.operation), HoldfastError):
                 raise found
             for former in former_paths:
-                await self._check_former_policies(target.txn, token, request, NamespacePath(scope, former + inner))
+                await self._check_former_policies(target, token, request, NamespacePath(scope, former + inner))
                 if target.is_guarded:
                     await self._check_network(target, former + inner, msgspec.structs.replace(found, mount_path=former))
             response = await self._run_at(target, token, moved, place)
@@ -603,23 +574,34 @@ class Admission:
         return response
 
     async def _check_former_policies(
-        self, txn: Transaction, token: AuthenticatedToken, request: Request, place: NamespacePath
+        self, target: Target, token: AuthenticatedToken, request: Request, place: NamespacePath
     ) -> None:
-        access = access_request(request, place, token, request.operation, self.runtime.now())
-        decision = await self.policy.decide(txn, token, access)
+        evaluator = await self._evaluator_at(target, token, place)
+        decision = await evaluator.decide(access_request(request, place.path, request.operation, self.runtime.now()))
         if not decision.allowed and (place.path == request.path or decision.reason not in NOT_GRANTED):
             raise PermissionDenied("permission denied: a policy restricts a former path of the key's mount")
+
+    async def _evaluator_at(self, target: Target, token: AuthenticatedToken, place: NamespacePath) -> Evaluator:
+        return await self.contexts.effects.evaluator(msgspec.structs.replace(target, namespace_path=place), token)
 
     async def _run_at(
         self, target: Target, token: AuthenticatedToken, request: Request, place: NamespacePath
     ) -> Response:
         txn = target.txn
         operation = request.operation
-        access = access_request(request, place, token, operation, self.runtime.now())
-        if not (decision := await self._check_policies(txn, token, access)).allowed:
-            raise PermissionDenied(f"permission denied: {decision.detail}, which this kind of request does not support")
-        if isinstance(found := await self._find(target.call, txn, place, operation), HoldfastError):
+        found = await self._find(target.call, txn, place, operation)
+        evaluator = await self._evaluator_at(target, token, place)
+        access = access_request(request, place.path, operation, self.runtime.now())
+        outcome = await evaluator.evaluate(found if isinstance(found, MatchedPath) else None, access)
+        if not outcome.decisions or (outcome.is_denied and not outcome.is_denied_elsewhere):
+            raise PermissionDenied(_NOT_ALLOWED)
+        if isinstance(found, HoldfastError):
             raise found
+        await self.contexts.effects.enforce(target, found, outcome)
+        if not outcome.decision.allowed:
+            detail = outcome.decision.detail
+            raise PermissionDenied(f"permission denied: {detail}, which this kind of request does not support")
+        self.decision_cache.on_authorized(token, self.runtime.now())
         if target.is_guarded:
             await self._check_network(target, place.path, found)
         route = self.router.resolve(found, request, vault_mode=target.vault_mode)
@@ -629,11 +611,6 @@ class Admission:
                 "an engine can call another mount only for read-only operations that need no more than a policy grant"
             )
         routed = RoutedRequest(request, target, route, token)
-        of_effects = await self.contexts.effects.check_declared(routed, operation, decision)
-        if not all(one.allowed for one in of_effects or ()):
-            raise PermissionDenied(
-                "permission denied: a subrequest cannot supply the MFA or approval that a rule requires"
-            )
         savepoint = txn.savepoint()
         response = await route.spec.handler(self.context_of(routed), view_of(txn, route))
         if txn.written_bytes != savepoint.written_bytes:

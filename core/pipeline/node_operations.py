@@ -27,13 +27,11 @@ import msgspec
 import structlog
 
 from holdfast.core.audit.trail import CANCELLED
-from holdfast.core.mounts.router import DeclaredAction, MatchedPath, parse_parameters
-from holdfast.core.mounts.vault_rights import needs_sudo
+from holdfast.core.mounts.router import DeclaredAction, parse_parameters
 from holdfast.core.namespaces import canonical
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Call, Forwarder
 from holdfast.core.pipeline.committer import Step
-from holdfast.core.pipeline.effect_guard import RoutedRequest
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.intake import Intake, audit_error
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
@@ -355,21 +353,10 @@ class ActionRunner:
             request = call.request
             target = await admission.locate(call, txn)
             token = await admission.identify(target)
-            found = target.match
             if token.entry.num_uses:
                 raise PermissionDenied("a token with a use limit cannot be used for node operations")
             operation = Operation.UPDATE if request.operation is Operation.CREATE else request.operation
-            is_privileged = sudo
-            route = None
-            if isinstance(found, MatchedPath):
-                is_privileged = needs_sudo(found.endpoint, declared=sudo, vault_mode=target.vault_mode)
-                route = None if (spec := found.spec.operations.get(operation)) is None else found.route(spec, {})
-            fields = None if route is None else route.spec.fields
-            own = await admission.decide(target, token, operation, sudo=is_privileged, action=action, fields=fields)
-            decisions = [own]
-            if route is not None:
-                routed = RoutedRequest(request, target, route, token)
-                decisions += await admission.contexts.effects.check_declared(routed, operation, own) or ()
+            decisions = (await admission.authorize(target, token, operation, sudo=sudo)).decisions
             if not target.namespace_path.scope.is_root or target.namespace_path.missing:
                 raise Unimplemented(_ROOT_ONLY)
             if asks:

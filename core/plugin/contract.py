@@ -134,7 +134,7 @@ class PathSpec:
     operations: if only one of CREATE and UPDATE is declared, it serves both.
     captures: the help for each capture. A `presentation.Capture` also declares its values.
     sudo: the path also requires the "sudo" capability.
-    caseless: captures are case-insensitive. The policies must also allow the lowercase path, so that another spelling
+    caseless: captures are case-insensitive. A restriction on the lowercase path applies too, so that another spelling
         cannot bypass a rule.
     exists: returns whether the target exists. A write then requires "update" if it does and "create" if not. Without
         this function a write always requires "update", as in Vault.

@@ -130,6 +130,15 @@ def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
     return is_exception or effect.check is Check.UNRESTRICTED
 
 
+def restricts_other_spelling(lowercase: Decision, own: Decision) -> bool:
+    """Return whether the rule on a lowercase path restricts a request that is granted in another letter case."""
+    if lowercase.deciding is None or _is_among(lowercase.deciding, own):
+        return False
+    if lowercase.reason in (Reason.MISSING, Reason.SUDO):
+        return own.deciding is not None and _is_among(own.deciding, lowercase)
+    return True
+
+
 def _needs_other_approvals(rule: MergedRules, own: Operation, canonical: Operation) -> bool:
     """Return whether a rule requires an approval for the canonical operation, but not for the request's own."""
     return any(

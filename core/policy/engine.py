@@ -46,7 +46,7 @@ from holdfast.core.plugin.presentation import POLICY, Format
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.evaluation import access_in_vault_mode, evaluate, void_capabilities
+from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
 from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability
@@ -258,7 +258,11 @@ class _CapabilityQueries:
         queries: dict[str, Field] = {
             "paths": Texts("Paths to check, as a list or separated by commas.", count_max=PATHS_MAX),
             "path": Texts("Deprecated name for paths.", count_max=PATHS_MAX),
-            "sources": Boolean("Include the source of each policy: the token, the entity or a group.", default=False),
+            "sources": Boolean(
+                "Include the source of each policy (the token, the entity or a group), and the capabilities that a rule"
+                " on another path withholds.",
+                default=False,
+            ),
         }
         why_fields = {
             "path": Text("Path of the denied request.", required=True),
@@ -322,6 +326,7 @@ class _CapabilityQueries:
         paths = ctx.data["paths"] or ctx.data["path"]
         if not paths:
             raise InvalidArgument("paths is required: provide at least one path", field="paths")
+        withheld = {}
         if ROOT_POLICY in holder.policies:
             result = {path: [ROOT_POLICY] for path in paths}
         else:
@@ -334,13 +339,16 @@ class _CapabilityQueries:
             result = {}
             async for path, listed in paced((await self._policies.ask(acl, capabilities, times=len(paths))).items()):
                 child, inner, match = await self._locate(view, ctx.scope, path.removeprefix("/"))
-                void = await void_capabilities(partial(self._decide, acl, below + child), match, inner, below + child)
+                if void := await self._evaluator(acl, match, below + child).withheld_capabilities(inner, listed):
+                    withheld[path] = sorted(void)
                 result[path] = sorted(listed - void or {Capability.DENY})
         data: dict[str, Any] = {**result}
         if len(paths) == 1:
             data["capabilities"] = result[paths[0]]  # as Vault does for a single path
         if ctx.data["sources"]:
             data["policy_sources"] = _sources(holder)
+            if withheld:
+                data["withheld_capabilities"] = withheld
         return Response(data=data)
 
     async def _why_denied(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -360,7 +368,7 @@ class _CapabilityQueries:
             return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
         child, inner, match = await self._locate(view, ctx.scope, path)
         access = AccessRequest(
-            inner.removesuffix("/") + "/" if operation is Operation.LIST else inner,  # as for a real request
+            inner,
             operation,
             ctx.data["parameters"] or {},
             wrap_s=ctx.data["wrap_ttl"],
@@ -375,7 +383,7 @@ class _CapabilityQueries:
             acl = await self._policies.acl(_tree(view), ctx.scope, names)
         else:
             acl = await self._acl(view, holder)
-        outcome = await evaluate(partial(self._decide, acl, child), match, access, child, vault_mode=acl.vault_mode)
+        outcome = await self._evaluator(acl, match, child).explain(access)
         if not (outcome.decision.allowed or acl.vault_mode):
             in_vault_mode = await self._acl_in_vault_mode(view, ctx.scope, summary["policies"], holder)
             if note := await self._explain_vault_mode(in_vault_mode, match, access, child):
@@ -400,7 +408,7 @@ class _CapabilityQueries:
         """Return a note if Vault mode would allow a request that is denied without it, and otherwise ""."""
 
         async def allows(query: AccessRequest) -> bool:
-            outcome = await evaluate(partial(self._decide, acl, child), match, query, child, vault_mode=True)
+            outcome = await self._evaluator(acl, match, child).explain(query)
             return outcome.decision.allowed
 
         note = "Vault mode is off, and would allow this request"
@@ -422,6 +430,10 @@ class _CapabilityQueries:
         place = (await stored_namespaces(_tree(view))).locate(scope.path, path)
         match = partial(self._match, await mount_table(_tree(view), place.scope), place.scope)
         return place.scope.path.removeprefix(scope.path), place.path, match
+
+    def _evaluator(self, acl: Acl, match: _Match, prefix: str) -> Evaluator:
+        decide = partial(self._decide, acl, prefix)
+        return Evaluator(decide=decide, match=match, prefix=prefix, vault_mode=acl.vault_mode)
 
     async def _decide(self, acl: Acl, prefix: str, access: AccessRequest) -> Decision:
         return await self._policies.ask(acl, acl.decide, replace(access, path=prefix + access.path))

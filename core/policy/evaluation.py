@@ -1,17 +1,22 @@
-"""Evaluates policies for a hypothetical request, with the checks that admission applies before a handler runs."""
+"""The one evaluation of access: every policy check that precedes a handler.
+
+Requests, node operations and dry runs enforce its outcome. `sys/capabilities`, `sys/why-denied` and access analysis
+report it.
+"""
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Awaitable, Callable
-from typing import NamedTuple
+from functools import partial
 
 import msgspec
 
-from holdfast.core.mounts.router import MatchedPath
+from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.vault_rights import needs_sudo, vault_rights
 from holdfast.core.plugin import OperationSpec
 from holdfast.core.plugin.effects import EffectRequest
+from holdfast.core.plugin.node_actions import Guard
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.effects import (
     NOT_GRANTING,
@@ -20,78 +25,224 @@ from holdfast.core.policy.effects import (
     declared_effects,
     describe_denial,
     matched_by_wildcard,
+    restricts_other_spelling,
 )
-from holdfast.core.policy.extensions import extension_of
+from holdfast.core.policy.extensions import Extension
 from holdfast.core.policy.rules import Capability
 from holdfast.core.request import Operation
 
 NOT_GRANTED = (Reason.NO_RULE, Reason.MISSING)
 """The denials that do not apply to an operation that declares `delegates`."""
 
+RESOLVABLE = (Reason.SECOND_FACTOR, Reason.APPROVAL)
+"""Denials that MFA codes or an approval can resolve."""
+
+_OTHER_WRITE = {Operation.CREATE: Operation.UPDATE, Operation.UPDATE: Operation.CREATE}
+
 _POLICIES_IGNORED = "policies do not apply to this path: it requires no token, or allows every token"
 _NEEDS_NO_GRANT = (
     "this path needs no grant of its own: each read and write that it makes for the caller is authorized instead, so"
     " check the paths of the secrets, such as MOUNT/data/NAME and MOUNT/metadata/NAME"
 )
+_HANDLER_DECIDES = "the deciding rule allows it, but a rule on a route in effects_not_evaluated can still deny it"
 
 
-class Outcome(NamedTuple):
-    """The result of an evaluation.
-
-    path: the path whose rule decided, which is a canonical path if an effect is denied.
-    not_evaluated: the effects that only the handler can check, each with its canonical route.
-    """
+class Outcome(msgspec.Struct, kw_only=True):
+    """The result of an evaluation."""
 
     decision: Decision
+    """The denial; else the first decision that awaits MFA or approval; else that for the request's own path."""
     path: str
+    """The path of `decision`."""
+    decisions: list[Decision] = []
+    """All that apply, beginning with that for the request's own path. Empty if the request needs no grant."""
+    is_denied: bool = False
+    """Neither MFA nor an approval would allow the request."""
+    is_denied_elsewhere: bool = False
+    """The denial is that of a canonical route, which its detail names."""
+    effects: list[EffectRequest] = []
+    """The effects on other routes that were checked."""
+    extension: Extension | None = None
+    """The result of `matched_by_wildcard`."""
     not_evaluated: tuple[str, ...] = ()
+    """From `explain`: the effects that only the handler can check, each with its canonical route."""
+
+    def add(self, decision: Decision, path: str, *, is_resolvable: bool = True) -> None:
+        """Include a decision. is_resolvable: the request can supply the MFA or approval that the decision awaits."""
+        self.decisions.append(decision)
+        if decision.allowed or self.is_denied:
+            return
+        self.is_denied = not (is_resolvable and decision.reason in RESOLVABLE)
+        if self.is_denied or self.decision.allowed:
+            self.decision = decision
+            self.path = path
+
+    @property
+    def has_sudo(self) -> bool:
+        """Whether each rule whose grant the request needs also grants "sudo"."""
+        granting = self.decisions[:1] if self.extension is None else self.decisions
+        rules = [decision.deciding for decision in granting]
+        return bool(rules) and all(rule is not None and Capability.SUDO in rule.capabilities for rule in rules)
 
 
-async def evaluate(
-    decide: Callable[[AccessRequest], Awaitable[Decision]],
-    match: Callable[[str, Operation], MatchedPath | None],
-    access: AccessRequest,
-    prefix: str = "",
-    *,
-    vault_mode: bool = False,
-) -> Outcome:
-    """Return the first denial of a request, or else the decision for its own path.
+class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
+    """Evaluates one caller's policies. All paths are relative to the request's namespace."""
 
-    match: finds a path's route. prefix: the path from the policies' namespace to the request's, which `decide` adds.
-    """
-    operation = access.operation
-    found = match(access.path, operation)
-    spec = operation_spec(found, operation)
+    decide: Callable[[AccessRequest], Awaitable[Decision]]
+    """Applies the rule that decides one path, after adding `prefix` to it."""
+    match: Callable[[str, Operation], MatchedPath | None]
+    prefix: str
+    """The path from the policies' namespace to the request's."""
+    vault_mode: bool
+
+    async def evaluate(
+        self, found: MatchedPath | None, access: AccessRequest, sent_as: Operation | None = None
+    ) -> Outcome:
+        """Evaluate a request that needs a token, up to its first denial.
+
+        found: its route, if it has one. sent_as: the operation that selects its handler, if not the effective one.
+        """
+        spec = operation_spec(found, sent_as or access.operation)
+        query = self._own_query(found, spec, access)
+        own = await self.decide(query)
+        if spec is not None and spec.delegates and own.reason in NOT_GRANTED:
+            return Outcome(decision=Decision(Reason.ALLOWED, detail=_NEEDS_NO_GRANT), path=access.path)
+        outcome = Outcome(decision=own, path=query.path)
+        outcome.add(own, query.path)
+        if found is None or spec is None or outcome.is_denied:
+            return outcome
+        if spec.action is not None and spec.action.alias_of:
+            await self._check_alias(outcome, msgspec.structs.replace(access, path=spec.action.alias_of))
+        if found.spec.caseless:
+            await self._check_lowercase(outcome, found, query)
+        if not outcome.is_denied:
+            await self._check_effects(outcome, found, spec, access)
+        return outcome
+
+    async def explain(self, access: AccessRequest) -> Outcome:
+        """Route and evaluate a request that is not being served."""
+        access = msgspec.structs.replace(access, path=policy_path(access.path, access.operation))
+        found = self.match(access.path, access.operation)
+        spec = operation_spec(found, access.operation)
+        if _ignores_policies(found, spec):
+            return Outcome(decision=Decision(Reason.ALLOWED, detail=_POLICIES_IGNORED), path=access.path)
+        outcome = await self.evaluate(found, access)
+        if spec is not None and outcome.decisions and outcome.decision.allowed:
+            outcome.not_evaluated = tuple(
+                f"{declared.effect.name} ({declared.effect.route})"
+                for declared in applicable_effects(spec, access.operation, outcome.extension)
+                if declared.via.in_handler
+            )
+        if outcome.not_evaluated:
+            outcome.decision = dataclasses.replace(outcome.decision, detail=_HANDLER_DECIDES)
+        return outcome
+
+    async def withheld_capabilities(self, path: str, listed: frozenset[Capability]) -> set[Capability]:
+        """Return the capabilities that a path's rule lists, but that another path's rule denies to every request."""
+        withheld = set()
+        for operation in Operation:
+            if (capability := Capability(operation.value)) not in listed:
+                continue
+            access = AccessRequest(policy_path(path, operation), operation)
+            found = self.match(path.removesuffix("/"), operation)
+            spec = operation_spec(found, operation)
+            if spec is None or _ignores_policies(found, spec):
+                continue
+            lenient = msgspec.structs.replace(self, decide=partial(self._decide_by_capabilities, access))
+            if (await lenient.evaluate(found, access)).is_denied:
+                withheld.add(capability)
+        return withheld
+
+    async def decide_effect(
+        self, found: MatchedPath | Route, access: AccessRequest, effect: EffectRequest, own: Decision
+    ) -> Decision | None:
+        """Return the decision on an effect's canonical route, or None if its rule does not apply to the request.
+
+        found, access, own: the request's own route, query and decision.
+        """
+        path = _canonical_path(found, effect)
+        needs_route = effect.parameters or effect.implied or effect.by_wildcard
+        canonical = self.match(path, effect.operation) if needs_route else None
+        spec = operation_spec(canonical, effect.operation)
+        path_spec = found.path_spec if isinstance(found, Route) else found.spec
+        query = msgspec.structs.replace(
+            access,
+            path=path,
+            operation=effect.operation,
+            sudo=(path_spec if canonical is None else canonical.spec).sudo,
+            fields={} if spec is None else spec.fields,
+            is_approved=access.is_approved and effect.operation is access.operation,
+        )
+        return await decide_effect(self.decide, query, effect, own, access.operation)
+
+    def _own_query(self, found: MatchedPath | None, spec: OperationSpec | None, access: AccessRequest) -> AccessRequest:
+        if found is None:
+            return access
+        sudo = needs_sudo(found.endpoint, declared=access.sudo or found.spec.sudo, vault_mode=self.vault_mode)
+        query = msgspec.structs.replace(access, sudo=sudo, fields={} if spec is None else spec.fields)
+        if spec is None or spec.action is None or spec.action.allowed_as is None:
+            return query
+        operation, path = spec.action.allowed_as
+        return msgspec.structs.replace(query, operation=operation, path=policy_path(path, operation))
+
+    async def _check_alias(self, outcome: Outcome, canonical: AccessRequest) -> None:
+        if (decision := await self.decide(canonical)).reason is Reason.DENIED:
+            detail = "a policy denies this operation under its canonical path"
+            outcome.add(dataclasses.replace(decision, detail=detail), canonical.path)
+            outcome.is_denied_elsewhere = True
+
+    async def _check_lowercase(self, outcome: Outcome, found: MatchedPath, query: AccessRequest) -> None:
+        """Keep another spelling of a case-insensitive name from avoiding a rule on its lowercase path."""
+        start = len(found.mount_path)
+        path = query.path[:start] + query.path[start:].lower()
+        if path == query.path:
+            return
+        decision = await self.decide(msgspec.structs.replace(query, path=path))
+        needs_second_grant = not self.vault_mode
+        if needs_second_grant or restricts_other_spelling(decision, outcome.decisions[0]):
+            outcome.add(decision, path)
+
+    async def _check_effects(
+        self, outcome: Outcome, found: MatchedPath, spec: OperationSpec, access: AccessRequest
+    ) -> None:
+        own = outcome.decisions[0]
+        outcome.extension = matched_by_wildcard(found, own, self.prefix)
+        for effect in declared_effects(found, spec, access.operation, access.data, outcome.extension):
+            outcome.effects.append(effect)
+            if (decision := await self.decide_effect(found, access, effect, own)) is None:
+                continue
+            if not decision.allowed:
+                decision = dataclasses.replace(decision, detail=describe_denial(effect, decision.detail))
+            is_resolvable = effect.operation is access.operation  # approvals are configured per operation
+            outcome.add(decision, _canonical_path(found, effect), is_resolvable=is_resolvable)
+            if outcome.is_denied:
+                outcome.is_denied_elsewhere = True
+                return
+
+    async def _decide_by_capabilities(self, granted: AccessRequest, access: AccessRequest) -> Decision:
+        """Decide as if `granted` were allowed, and the request met all constraints and conditions."""
+        decision = await self.decide(access)
+        is_granted = access.path == granted.path and access.operation is granted.operation
+        if decision.reason in NOT_GRANTING and not is_granted:
+            return decision
+        return dataclasses.replace(decision, reason=Reason.ALLOWED)
+
+
+def policy_path(path: str, operation: Operation) -> str:
+    """Return the path that rules are matched with. As in Vault, that of a list ends in "/"."""
+    return path.removesuffix("/") + "/" if operation is Operation.LIST else path
+
+
+def _canonical_path(found: MatchedPath | Route, effect: EffectRequest) -> str:
+    return policy_path(effect.full_path(found.mount_path), effect.operation)
+
+
+def _ignores_policies(found: MatchedPath | None, spec: OperationSpec | None) -> bool:
     if found is None or spec is None:
-        return Outcome(await decide(access), access.path)
-    sudo = needs_sudo(found.endpoint, declared=found.spec.sudo, vault_mode=vault_mode)
-    access = msgspec.structs.replace(access, fields=spec.fields, sudo=sudo)
-    if found.spec.unauthenticated or found.spec.every_token:
-        return Outcome(Decision(Reason.ALLOWED, detail=_POLICIES_IGNORED), access.path)
-    own = await decide(access)
-    if spec.delegates and own.reason in NOT_GRANTED:
-        return Outcome(Decision(Reason.ALLOWED, detail=_NEEDS_NO_GRANT), access.path)
-    if not own.allowed:
-        return Outcome(own, access.path)
-    if found.spec.caseless:
-        lower = found.mount_path + access.path.removeprefix(found.mount_path).lower()
-        if not (decision := await decide(msgspec.structs.replace(access, path=lower))).allowed:
-            return Outcome(decision, lower)
-    extension = matched_by_wildcard(found, own, prefix)
-    for effect in declared_effects(found, spec, operation, access.data, extension):
-        query = _canonical_query(match, found, access, effect)
-        result = await decide_effect(decide, query, effect, own, operation)
-        if result is not None and not result.allowed:
-            return Outcome(dataclasses.replace(result, detail=describe_denial(effect, result.detail)), query.path)
-    pending = tuple(
-        f"{declared.effect.name} ({declared.effect.route})"
-        for declared in applicable_effects(spec, operation, extension)
-        if declared.via.in_handler
-    )
-    if pending:
-        detail = "the deciding rule allows it, but a rule on a route in effects_not_evaluated can still deny it"
-        own = dataclasses.replace(own, detail=detail)
-    return Outcome(own, access.path, pending)
+        return False
+    if spec.action is not None:
+        return spec.action.guard is not Guard.TOKEN
+    return found.spec.unauthenticated or found.spec.every_token
 
 
 def access_in_vault_mode(found: MatchedPath | None, access: AccessRequest) -> AccessRequest:
@@ -106,47 +257,9 @@ def access_in_vault_mode(found: MatchedPath | None, access: AccessRequest) -> Ac
     )
 
 
-async def void_capabilities(
-    decide: Callable[[AccessRequest], Awaitable[Decision]],
-    match: Callable[[str, Operation], MatchedPath | None],
-    path: str,
-    prefix: str,
-) -> set[Capability]:
-    """Return the capabilities that a wildcard lists for a route that Vault lacks, but does not grant there.
-
-    decide, match, prefix: see `evaluate`.
-    """
-    void = set()
-    for operation in Operation:
-        found = match(path if operation is Operation.LIST else path.removesuffix("/"), operation)
-        if found is None or extension_of(found.endpoint) is None or (spec := operation_spec(found, operation)) is None:
-            continue
-        access = AccessRequest(path.removesuffix("/") + "/" if operation is Operation.LIST else path, operation)
-        if (extension := matched_by_wildcard(found, await decide(access), prefix)) is not None:
-            for effect in declared_effects(found, spec, operation, {}, extension):
-                if (await decide(_canonical_query(match, found, access, effect))).reason in NOT_GRANTING:
-                    void.add(Capability(operation.value))
-    return void
-
-
-def _canonical_query(
-    match: Callable[[str, Operation], MatchedPath | None],
-    found: MatchedPath,
-    access: AccessRequest,
-    effect: EffectRequest,
-) -> AccessRequest:
-    """Return the policy query for the canonical route of one of a request's effects."""
-    path = effect.full_path(found.mount_path)
-    path = path.removesuffix("/") + "/" if effect.operation is Operation.LIST else path
-    canonical = match(path, effect.operation)
-    spec, sudo = operation_spec(canonical, effect.operation), (canonical or found).spec.sudo
-    fields = {} if spec is None else spec.fields
-    return msgspec.structs.replace(access, path=path, operation=effect.operation, sudo=sudo, fields=fields)
-
-
 def operation_spec(found: MatchedPath | None, operation: Operation) -> OperationSpec | None:
     """Return the declaration that serves an operation on a route, if any."""
     if found is None:
         return None
     operations = found.spec.operations
-    return operations.get(operation) or (operations.get(Operation.UPDATE) if operation is Operation.CREATE else None)
+    return operations.get(operation) or operations.get(_OTHER_WRITE.get(operation, operation))

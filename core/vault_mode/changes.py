@@ -31,6 +31,11 @@ RIGHTS: Sequence[Change] = (
         "A wildcard rule that matches `a/b` decides, so `a/*` overrides `a/b/*`, even if that is a `deny`.",
     ),
     Change(
+        "letter case",
+        "A request for `auth/approle/role/Billing` needs a grant of that path and of `auth/approle/role/billing`.",
+        "The first grant suffices. A rule that restricts the lowercase path still applies.",
+    ),
+    Change(
         "templates",
         "A policy rule grants nothing if its template's value contains `/`.",
         "The value may contain `/`, but it still cannot add a wildcard.",

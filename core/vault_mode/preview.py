@@ -10,6 +10,8 @@ import itertools
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from holdfast.core.access.evaluator import Routes, Services
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
@@ -17,7 +19,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Operation, PathSpec
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl
-from holdfast.core.policy.effects import NOT_GRANTING
+from holdfast.core.policy.effects import NOT_GRANTING, restricts_other_spelling
 from holdfast.core.policy.names import DEFAULT_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import policy_text
@@ -71,6 +73,8 @@ async def _changed_routes(services: Services, txn: Transaction, scope: Scope) ->
             found = routes.match(path, Operation.READ)
             if found is not None and (rights := vault_rights(found.endpoint)) is not None:
                 changed.append(ChangedRoute(scope.path + path, spec, with_rights(spec, rights, mount.specs)))
+            elif spec.caseless:
+                changed.append(ChangedRoute(scope.path + path, spec, spec))
         await asyncio.sleep(0)
     return changed
 
@@ -102,6 +106,20 @@ def _of_routes(acls: Mapping[str, Acl], routes: Sequence[ChangedRoute]) -> Itera
                     if off != on:
                         subject = "sudo" if route.off.sudo != route.on.sudo else "create and update"
                         yield Impact(name, subject, on, f"{label} {path}")
+                    if (
+                        on
+                        and route.on.caseless
+                        and _lacks_lowercase_grant(acl, shape, _access(route.on, path, operation))
+                    ):
+                        yield Impact(name, "letter case", True, f"{label} {path}")
+
+
+def _lacks_lowercase_grant(acl: Acl, shape: Sequence[str], access: AccessRequest) -> bool:
+    """Return whether a request's lowercase path is neither granted nor restricted."""
+    segments = zip(access.path.split("/"), itertools.chain(shape, itertools.repeat("*")), strict=False)
+    path = "/".join(segment.lower() if part in ("+", "*") else segment for segment, part in segments)
+    lowercase = acl.decide(replace(access, path=path))
+    return lowercase.reason in NOT_GRANTING and not restricts_other_spelling(lowercase, acl.decide(access))
 
 
 def _requests(route: ChangedRoute) -> Iterator[tuple[Operation, str]]:

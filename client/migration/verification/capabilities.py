@@ -91,10 +91,14 @@ def read_capabilities(store: Store, namespace: str, accessor: str, paths: list[s
     capabilities: dict[str, frozenset[str]] = {}
     for start in range(0, len(paths), _PATHS_PER_REQUEST):
         chunk = paths[start : start + _PATHS_PER_REQUEST]
-        data = store.look_up(f"{namespace}sys/capabilities-accessor", accessor=accessor, paths=chunk)
+        data = store.look_up(f"{namespace}sys/capabilities-accessor", accessor=accessor, paths=chunk, sources=True)
         if data is None:
             return None
-        capabilities |= {path: _select_effective(path, data[path]) or DENIED for path in chunk}
+        # Vault reports only the path's own rule. The rehearsal finds the requests that another path's rule denies.
+        withheld = data.get("withheld_capabilities", {})
+        for path in chunk:
+            listed = {*data[path], *withheld.get(path, ())} - DENIED
+            capabilities[path] = _select_effective(path, listed) or DENIED
     return capabilities
 
 

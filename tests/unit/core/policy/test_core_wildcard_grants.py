@@ -104,7 +104,8 @@ async def test_requests_and_queries_agree_on_every_extension_route(namespace: st
         assert (await node.ask("update", "sys/why-denied", query))["allowed"] is is_allowed, case
         is_refused = await is_denied(node, token, case.operation, case.path, case.data, namespace=namespace)
         assert is_refused is not is_allowed, case
-        await node.ask("update", "transit/keys/obj", namespace=namespace)  # in case the request deleted it
+        if is_allowed and (case.operation, case.path) == ("delete", "transit/versions/obj"):
+            await node.ask("update", "transit/recover/obj", namespace=namespace)
 
     for case in cases:
         wildcard, grants = rule(prefix + case.wildcard), [rule(prefix + path) for path in case.canonical]
