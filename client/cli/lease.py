@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import click
 
+from holdfast.client import config
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.logical import show_response
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import NotFound
+from holdfast.proto.errors import InvalidArgument, NotFound
 
 
 @click.group("lease", cls=Group, context_settings=SETTINGS)
@@ -62,9 +63,14 @@ def renew(app: App, lease_id: str, increment: str) -> None:
 @click.option("--prefix", is_flag=True, help="Revoke all leases and tokens issued under this path.")
 @click.option("--force", is_flag=True, help="With -prefix: remove the leases even if revoking their secrets fails.")
 @click.option("--sync", is_flag=True, help="Wait for the revocation instead of queuing it on the leader.")
+@click.option(
+    "--local",
+    is_flag=True,
+    help="With -prefix -sync: succeed even if another cluster has such leases. Also HOLDFAST_REVOKE_LOCAL=true.",
+)
 @ignored_yes_option
 @pass_app
-def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> None:  # noqa: FBT001
+def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local: bool) -> None:  # noqa: FBT001
     """Revoke a lease, or all leases under a prefix.
 
     \b
@@ -76,6 +82,8 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> No
     """
     if force and not prefix:
         raise LocalError("-force requires -prefix.", field="-force")
+    if local and not prefix:
+        raise LocalError("-local requires -prefix.", field="-local")
     if force and sync:
         raise LocalError("-force runs in the background and cannot be combined with -sync.", field="-sync")
     data: dict[str, object] = {"sync": True} if sync else {}
@@ -83,8 +91,15 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> No
         call = f"sys/leases/revoke-{'force' if force else 'prefix'}/{lease_id.strip('/')}"
     else:
         call, data = "sys/leases/revoke", {"lease_id": lease_id, "sync": sync}
+    if prefix and sync and (local or _is_local_by_default(app)):
+        data["local"] = True
     with app.client() as client:
-        response = client.logical.write(call, data)
+        try:
+            response = client.logical.write(call, data)
+        except InvalidArgument as error:
+            if error.field != "local" or not data.pop("local", False):
+                raise
+            response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
     tokens = (response.data or {}).get("revoked")
     if tokens == 0:
         notes = "".join(f" Note that {warning}." for warning in response.warnings[1:])  # the first repeats the error
@@ -93,3 +108,11 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool) -> No
         app.show(envelope(response), lambda: f"Revoked {tokens} token{'s' if tokens > 1 else ''}.")
         return
     show_response(app, response, "", done="Revoked." if sync else "Revocation queued.")
+
+
+def _is_local_by_default(app: App) -> bool:
+    text = config.lookup(app.environment, "REVOKE_LOCAL") or "false"
+    try:
+        return bool(click.BOOL.convert(text, None, None))
+    except click.BadParameter:
+        raise LocalError(f"HOLDFAST_REVOKE_LOCAL must be true or false, not {text!r}.", field="-local") from None

@@ -76,6 +76,9 @@ _SYNC: Mapping[str, Field] = {
         default=None,
     )
 }
+_LOCAL: Mapping[str, Field] = {
+    "local": Boolean(help="Succeed once this cluster's leases are revoked, even if another cluster has such leases.")
+}
 _TYPE: Mapping[str, Field] = {
     "type": Text(help="Which leases to include: irrevocable or all.", choices=("irrevocable", "all")),
     "include_child_namespaces": Boolean(help="Include the leases of child namespaces."),
@@ -138,7 +141,9 @@ class LeasesEngine:
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
         self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, serialize=False)
         self.revoking = OperationSpec(self._revoke, "Revoke a lease and its secret.", {**_ID, **_SYNC}, serialize=False)
-        self.revoking_prefix = OperationSpec(self._revoke_prefix, "Revoke all leases under a path prefix.", _SYNC)
+        self.revoking_prefix = OperationSpec(
+            self._revoke_prefix, "Revoke all leases under a path prefix.", {**_SYNC, **_LOCAL}
+        )
         self.revoking_force = OperationSpec(
             self._revoke_force,
             "Remove all leases under a path prefix, even if their engines fail to revoke the secrets.",
@@ -236,6 +241,8 @@ class LeasesEngine:
         prefix = _prefix(ctx)
         mounts = await prefixes.mounts_under(txn, prefix)
         if await is_local(txn, prefix, mounts):
+            return response
+        if ctx.data["local"]:  # a warning would change the status
             return response
         is_awaited = _is_synchronous(ctx) and response.status != HTTPStatus.ACCEPTED
         names_leases = not is_token_prefix(ctx.fields["prefix"].strip("/"))

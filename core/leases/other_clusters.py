@@ -69,7 +69,8 @@ def with_confirmation(response: Response, others: OtherClusters, prefix: str, mo
             advice = f". {_RECONNECT}" if None in answers.values() else ""
             raise FollowUpFailed(
                 f"this cluster's leases under the prefix are revoked, but {', and '.join(pending)}: repeat the"
-                f" request there{advice}"
+                f" request there{advice}. To judge only this cluster, send local=true, or run the command with -local"
+                " or HOLDFAST_REVOKE_LOCAL=true"
             )
         return warnings
 
