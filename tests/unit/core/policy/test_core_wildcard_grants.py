@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
@@ -17,7 +18,7 @@ from holdfast.core.policy.effects import declared_effects
 from holdfast.core.policy.extensions import extension_of
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
 
 ALL = "create read update patch delete list sudo"
 KEY = {"private_key": base64.b64encode(bytes(32)).decode()}
@@ -104,7 +105,7 @@ async def test_requests_and_queries_agree_on_every_extension_route(namespace: st
         assert (await node.ask("update", "sys/why-denied", query))["allowed"] is is_allowed, case
         is_refused = await is_denied(node, token, case.operation, case.path, case.data, namespace=namespace)
         assert is_refused is not is_allowed, case
-        if is_allowed and (case.operation, case.path) == ("delete", "transit/versions/obj"):
+        with contextlib.suppress(NotFound):  # in case the request deleted it
             await node.ask("update", "transit/recover/obj", namespace=namespace)
 
     for case in cases:
