@@ -123,7 +123,7 @@ class Core:
         batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
         self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._dispatcher.hand_over)
         self.allowed = self._actions.allowed
-        self.inspector = Inspector(self._admission, self._committer)
+        self.inspector = Inspector(self._admission, self._committer, consensus)
         self.probe = Probe(self._intake, self._admission)
         self.scheduled_requests = ScheduledRequests(self._intake, self._admission)
         self._slots = RequestSlots(self.inspector, settings.limits)

@@ -56,7 +56,7 @@ def build_client_app(
         is_vault_mode=inspector.is_vault_mode,
         public_metrics=public_metrics,
         grpc=grpc,
-        vault=VaultGateway(interceptor, handle, authenticate, snapshots, leader_address),
+        vault=VaultGateway(interceptor, handle, authenticate, snapshots, leader_address, inspector.resolve),
         azure=AzureGateway(interceptor, handle, authenticate, config.azure),
         aws=AwsGateway(interceptor, handle, authenticate, signer, config.aws, runtime.now, is_secondary),
         ui=UiGateway() if config.ui else None,

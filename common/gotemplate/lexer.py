@@ -13,6 +13,7 @@ class TemplateError(InvalidArgument):
 
     def __init__(self, what: str, line: int = 0) -> None:
         super().__init__(f"line {line}: {what}" if line else what, field="template")
+        self.line = line
 
 
 class Token(NamedTuple):

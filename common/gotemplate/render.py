@@ -203,7 +203,7 @@ class _Renderer:
                 self._budget.require(function.growth(*values))
             return function(*values)
         except TemplateError as error:
-            raise error if str(error).startswith("line ") else TemplateError(str(error), line) from None
+            raise error if error.line else TemplateError(str(error), line) from None
         except HoldfastError as error:
             if isinstance(error, self._template.propagate):
                 raise

@@ -13,6 +13,7 @@ from holdfast.core.dry_run.handler_effects import TOO_MANY, find_restriction, ha
 from holdfast.core.dry_run.messages import HEAD_OPERATION, Outcome, Result, has_unknown
 from holdfast.core.dry_run.stored_identities import with_stored_identity
 from holdfast.core.mounts import read_forms
+from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.mounts.vault_parameters import Rejected, classify
@@ -201,6 +202,7 @@ def _to_request(question: Mapping[str, Any]) -> Request:
     """Return the request that Vault's HTTP API would pass to the core."""
     is_head = question["operation"] == HEAD_OPERATION
     operation = Operation.READ if is_head else Operation(question["operation"])
+    route = resolve_route(question["namespace"], question["path"])
     address = question["address"]
     has_token = question["accessor"] or question["policies"] is not None
     return Request(
@@ -211,7 +213,7 @@ def _to_request(question: Mapping[str, Any]) -> Request:
         token="assumed" if has_token else "",
         remote_address=address and (f"[{address}]:0" if ":" in address else f"{address}:0"),
         wrap_ttl_s=question["wrap_ttl_s"],
-        needs=read_forms.form_of(question["path"], is_head=is_head) if operation in read_forms.OPERATIONS else "",
+        needs=read_forms.form_of(operation, route, has_slash=question["path"].endswith("/"), is_head=is_head),
         lenient=True,
     )
 

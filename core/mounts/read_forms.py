@@ -1,8 +1,8 @@
-"""The two forms of an HTTP read that Vault does not serve like a plain GET: HEAD, and a path that ends in a slash.
+"""The forms of an HTTP request that Vault does not serve like the plain one: HEAD, and a path that ends in a slash.
 
 The gateway names the form in `Request.needs`, which is part of the key of every cached decision. Routing rejects such a
-read in Vault mode, and admission chooses between that error and a denial. A DELETE with a trailing slash is
-rejected in the same way, so that it leaves the secret that has the folder's name.
+request in Vault mode, and admission chooses between that error and a denial. A write or a DELETE with a trailing slash
+therefore leaves the secret that has the folder's name.
 """
 
 from __future__ import annotations
@@ -10,29 +10,49 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from holdfast.core.request import Operation
-from holdfast.proto.errors import NotFound, Unimplemented
+from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 
 if TYPE_CHECKING:
+    from holdfast.core.mounts.resolved_route import ResolvedRoute
     from holdfast.core.mounts.router import MatchedPath
+    from holdfast.core.mounts.table import Mount
 
 HEAD = "http-head"
 TRAILING_SLASH = "http-trailing-slash"
-FORMS = (HEAD, TRAILING_SLASH)
-OPERATIONS = (Operation.READ, Operation.DELETE)
+FOLDER_WRITE = "http-write-with-trailing-slash"
+"""A leader of 0.5.0 or earlier does not know this form, so it also rejects the write with status 400."""
+FORMS = (HEAD, TRAILING_SLASH, FOLDER_WRITE)
 
 DELETES_FOLDER = {"kind": "folder"}
 """The details of the NotFound for a DELETE of a folder of unversioned secrets, to which Vault responds with 204."""
 
 _UNVERSIONED = frozenset({("kv", "{path...}"), ("cubbyhole", "{path...}")})
 _SECRETS = _UNVERSIONED | {("kv", "data/{path...}")}
-"""The routes at which a trailing slash names a folder. All others ignore it."""
+"""The routes at which a trailing slash names a folder for a read or a DELETE. All others ignore it."""
 
 
-def form_of(path: str, *, is_head: bool) -> str:
-    """Return the form of a read, or "" for a plain one. path: with its trailing slash."""
-    if is_head:
+def form_of(operation: Operation, route: ResolvedRoute, *, has_slash: bool, is_head: bool) -> str:
+    """Return the form of a request, or "" for a plain one."""
+    if is_head and operation is Operation.READ:
         return HEAD
-    return TRAILING_SLASH if path.endswith("/") and not path.startswith("sys/") else ""
+    if not has_slash or operation is Operation.LIST or route.engine == "sys":
+        return ""
+    if operation in (Operation.READ, Operation.DELETE):
+        return TRAILING_SLASH
+    return FOLDER_WRITE if not route.engine or _has_folders(route.engine, route.mount) else ""
+
+
+def _has_folders(engine: str, mount: Mount | None) -> bool:
+    return engine in ("kv", "cubbyhole") and not (mount and mount.config.trim_request_trailing_slashes)
+
+
+def check_folder_write(engine: str, mount: Mount | None) -> None:
+    """Raise InvalidArgument if a mount rejects a write with a trailing slash."""
+    if _has_folders(engine, mount):
+        raise InvalidArgument(
+            "cannot write to a path ending in '/': it names a folder; add the secret's name, or remove the slash",
+            field="path",
+        )
 
 
 def names_folder(form: str, found: MatchedPath) -> bool:
@@ -41,7 +61,9 @@ def names_folder(form: str, found: MatchedPath) -> bool:
 
 
 def check(form: str, operation: Operation, found: MatchedPath) -> None:
-    """Raise NotFound or Unimplemented if Vault mode does not serve a read in this form."""
+    """Raise InvalidArgument, NotFound or Unimplemented if Vault mode does not serve a request in this form."""
+    if form == FOLDER_WRITE:
+        check_folder_write(found.endpoint.mount, found.mount)
     if names_folder(form, found):
         details = DELETES_FOLDER if operation is Operation.DELETE and found.endpoint in _UNVERSIONED else None
         raise NotFound("a path that ends in a slash names a folder: list it, or remove the slash", details=details)

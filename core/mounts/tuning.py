@@ -107,7 +107,9 @@ CONFIG: Mapping[str, Field] = {
     "delegated_auth_accessors": Texts(NO_EFFECT, count_max=KEYS_MAX, default=None),
     "force_no_cache": Boolean(f"{NO_EFFECT} Cached reads are never stale.", default=None),
     "identity_token_key": Text(NO_EFFECT, default=None),
-    "trim_request_trailing_slashes": Boolean(NO_EFFECT, default=None),
+    "trim_request_trailing_slashes": Boolean(
+        "In Vault mode, accept KV writes to a path that ends in a slash.", default=None
+    ),
 }
 
 WITHOUT_EFFECT = (

@@ -1,22 +1,26 @@
-"""Read-only questions about a request, for load shedding and diagnostics. Nothing here grants access or is audited."""
+"""Read-only questions about a request, for gateways and diagnostics. Nothing here grants access or is audited."""
 
 from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass
 
+from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core import tokens
 from holdfast.core.http_settings import DEFAULT_SETTINGS, SETTINGS_PATH, HttpSettings, decode_settings
+from holdfast.core.mounts.resolved_route import ResolvedRoute, resolve_route
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, decode_if_present, mount_table
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import tenant_of
-from holdfast.core.request import Request
+from holdfast.core.request import PATH_BYTES_MAX, Consistency, Request
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
+
+_CATCH_UP_S = 2.0
 
 
 @dataclass(eq=False, repr=False)
@@ -25,6 +29,26 @@ class Inspector:
 
     admission: Admission
     committer: Committer
+    consensus: Consensus
+
+    async def resolve(self, namespace: str, path: str, consistency: Consistency) -> ResolvedRoute:
+        """Return where a path leads. If no mount serves it, catch up first: the leader may already have one."""
+        route = resolve_route(namespace, path)
+        if route.engine or len(path) > PATH_BYTES_MAX:
+            return route
+        with suppress(HoldfastError):
+            route = await self._resolve_locally(namespace, path)
+            if not (route.engine or consistency is Consistency.STALE or self.consensus.current()):
+                await self.consensus.read_barrier(timeout_s=_CATCH_UP_S)
+                route = await self._resolve_locally(namespace, path)
+        return route
+
+    async def _resolve_locally(self, namespace: str, path: str) -> ResolvedRoute:
+        place = (await self.committer.read_parsed(TABLE_PATH, Namespaces.decode)).locate(namespace, path)
+        if place.missing:
+            return resolve_route(namespace, path)
+        table = await self.committer.read_parsed(place.scope.shared(MOUNTS_NAME), decode_if_present)
+        return resolve_route(place.scope.path, place.path, table)
 
     async def knows_token(self, token: str, remote_address: str) -> bool:
         """Return whether a token is valid from an address."""

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import msgspec
 import structlog
 
+from holdfast.common.error_details import LOGIN_METHOD
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used
 from holdfast.core.pipeline.admission import Admission
@@ -53,9 +54,6 @@ STAGED_WRITES_MIN = 8
 """With this many writes in flight, each yields between its stages (see `WritePath._end_stage`)."""
 
 _NO_TURN = nullcontext()
-
-LOGIN_METHOD = "refused_by"
-"""The error detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
 
 
 class WriteStages(NamedTuple):

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.common.kv_paths import NO_SECRET
+from holdfast.common.error_details import missing_secret
 from holdfast.engines.kv.secret import Secret
-from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument
 
 
 def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: FBT001  (as it was sent)
@@ -15,7 +15,7 @@ def check_exists(wanted: bool | None, secret: Secret | None) -> None:  # noqa: F
     if wanted is False and secret is not None:
         raise AlreadyExists("a secret already exists at this path: update it, or use another path")
     if wanted and secret is None:
-        raise NotFound(NO_SECRET)
+        raise missing_secret()
 
 
 def check_options(data: Mapping[str, Any], secret: Secret | None, *, required: bool) -> None:

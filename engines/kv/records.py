@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_worker
-from holdfast.common.kv_paths import NO_SECRET
+from holdfast.common.error_details import missing_secret
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.engines.kv import last_access as accesses
@@ -260,4 +260,4 @@ def version_data_key(secret: Secret, number: int) -> str:
 
 def not_found() -> NotFound:
     """Return the error for a secret that does not exist."""
-    return NotFound(NO_SECRET)
+    return missing_secret()

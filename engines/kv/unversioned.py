@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_codec, json_worker
-from holdfast.common.kv_paths import NO_SECRET
+from holdfast.common.error_details import missing_secret
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.bad_records import BadRecord, NewerRecord, undecodable
 from holdfast.core.plugin.effects import Effect, with_effects
@@ -25,7 +25,7 @@ from holdfast.engines.kv.fields import PAGE
 from holdfast.engines.kv.listing.names import Lister
 from holdfast.engines.kv.listing.search import SEARCH, SearchingLister
 from holdfast.engines.kv.restore.erasures import record_erasure
-from holdfast.proto.errors import InvalidArgument, NotFound
+from holdfast.proto.errors import InvalidArgument
 
 _FORMAT = "plain-1"
 
@@ -84,7 +84,7 @@ class UnversionedEngine:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     record = await view.get(_path(ctx.fields))
     if record is None:
-        raise NotFound(NO_SECRET)
+        raise missing_secret()
     if not is_unversioned(record):
         raise BadRecord("an unversioned mount contains a record of another kind", record)
     text = decode_unversioned(record).data

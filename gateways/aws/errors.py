@@ -72,6 +72,15 @@ SCHEDULED = (
 
 NO_SECRET = "Secrets Manager can't find the specified secret."  # noqa: S105
 
+_NO_VERSION = "no_version"
+
+
+def missing_version_error(selector: str) -> HoldfastError:
+    """Return the error for a version that does not exist. Its message is AWS's own."""
+    message = f"{NO_SECRET.removesuffix('.')} value for {selector}"
+    return InvalidArgument(message, details={_CODE: NOT_FOUND, "kind": _NO_VERSION})
+
+
 _SENTENCES = {
     "AccessDeniedException": "User is not authorized to perform: secretsmanager:{operation}.",
     "DecryptionFailure": "Secrets Manager can't decrypt the protected secret text using the provided KMS key.",
@@ -113,7 +122,7 @@ def message_of(error: HoldfastError, operation: str = "") -> str:
         return NO_SECRET
     message = error.message if _CODE in error.details else _PARAMETER.sub(lambda name: _MEMBERS[name[0]], error.message)
     sentence = _SENTENCES.get(kind) or _SENTENCES.get(code_of(error))
-    if sentence is None or message.startswith(sentence.removesuffix(".")):
+    if sentence is None or kind == _NO_VERSION:
         return message
     return f"{sentence.format(operation=operation)} Cause: {message}"
 

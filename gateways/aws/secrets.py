@@ -16,10 +16,9 @@ from holdfast.gateways.aws.errors import (
     DELETED,
     INVALID_PARAMETER,
     INVALID_REQUEST,
-    NO_SECRET,
-    NOT_FOUND,
     SCHEDULED,
     aws_error,
+    missing_version_error,
 )
 from holdfast.gateways.aws.forms import (
     TAGS_MAX,
@@ -154,7 +153,7 @@ async def value_of(account: Account, secret_id: str, **version: str | None) -> d
             raise
         version_id, stage = version.get("version_id"), version.get("stage") or CURRENT
         selector = f"VersionId: {version_id}" if version_id else f"staging label: {stage}"
-        raise aws_error(NOT_FOUND, f"{NO_SECRET.removesuffix('.')} value for {selector}") from None
+        raise missing_version_error(selector) from None
     metadata = secret["metadata"]
     return {
         **account.identity_fields(path, secret["secret"]),

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_worker
+from holdfast.common.error_details import is_missing_secret
 from holdfast.common.json_codec import parse_object
-from holdfast.common.kv_paths import NO_SECRET
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
@@ -198,9 +198,9 @@ def _path(mount: str, kind: str, path: str) -> str:
 
 def _with_mount(error: NotFound, mount: str) -> NotFound:
     """Name the mount in which a secret is missing, because a caller may have relied on the default."""
-    if error.message != NO_SECRET:
+    if not is_missing_secret(error):
         return error
-    return NotFound(f'{NO_SECRET} in the mount "{check_mount(mount)}"')
+    return NotFound(f'{error.message} in the mount "{check_mount(mount)}"', field=error.field)
 
 
 def _require_data(response: Response) -> dict[str, Any]:

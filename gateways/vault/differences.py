@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import msgspec
 
 import holdfast
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.core.request import Response
 
@@ -29,46 +30,44 @@ def version_text(version: str) -> str:
 _BUILD_DATE = rfc3339_of(int(Path(holdfast.__file__).stat().st_mtime))
 """Holdfast is not compiled, so this is the time at which its package was installed."""
 
-_VERSIONED = frozenset(("sys/seal-status", "sys/unseal", "sys/health"))
+_VERSIONED = Routes("sys: seal-status unseal health")
+_DATED = Routes("sys: seal-status unseal")
 
-_CONSTANT_FIELDS: Mapping[str, Mapping[str, Any]] = {
-    "sys/health": {"enterprise": False, "replication_primary_canary_age_ms": 0},
-    "sys/leader": {"performance_standby_last_remote_wal": 0},
-    "sys/generate-root/attempt": {"otp": ""},
-    "sys/generate-root/update": {"otp": ""},
-    "sys/storage/raft/autopilot/configuration": {"disable_upgrade_migration": False},
-}
-"""Fields of Vault's responses that are added where Holdfast has no value for them, by path."""
+_CONSTANT_FIELDS: Sequence[tuple[Routes, Mapping[str, Any]]] = (
+    (Routes("sys: health"), {"enterprise": False, "replication_primary_canary_age_ms": 0}),
+    (Routes("sys: leader"), {"performance_standby_last_remote_wal": 0}),
+    (Routes("sys: generate-root/attempt generate-root/update"), {"otp": ""}),
+    (Routes("sys: storage/raft/autopilot/configuration"), {"disable_upgrade_migration": False}),
+    (Routes("auth/token: lookup-accessor"), {"id": ""}),
+)
+"""Fields of Vault's responses that are added where Holdfast has no value for them."""
 
 
-def adapt_fields(path: str, data: dict[str, Any]) -> dict[str, Any]:
-    """Adapt the fields of a response that Vault's clients depend on."""
-    if path in _VERSIONED and isinstance(data.get("version"), str):
+def adapt_fields(route: ResolvedRoute, data: dict[str, Any]) -> dict[str, Any]:
+    """Adapt the fields of a built-in mount's response that Vault's clients depend on."""
+    if route.mount is not None:
+        return data
+    if route in _VERSIONED and isinstance(data.get("version"), str):
         data = {**data, "version": version_text(data["version"])}
-        if path != "sys/health":
+        if route in _DATED:
             data["build_date"] = _BUILD_DATE
-    return {**_CONSTANT_FIELDS[path], **data} if path in _CONSTANT_FIELDS else data
+    return next(({**fields, **data} for routes, fields in _CONSTANT_FIELDS if route in routes), data)
 
 
-_LOOKUPS = ("auth/token/lookup-self", "auth/token/lookup")
-_RENEWALS = ("auth/token/renew-self", "auth/token/renew")
-_TOKEN_STORE = ("token", "")
-"""The mount types of those paths; a secret's path can end in the same way. A leader that runs 0.1.0 reports no type."""
+_LOOKUPS = Routes("auth/token: lookup-self lookup")
+_RENEWALS = Routes("auth/token: renew-self renew")
+_OF_CALLER = Routes("auth/token: lookup-self renew-self")
 
 
-def with_token(path: str, response: Response, request: Mapping[str, Any], own: str) -> Response:
+def with_token(route: ResolvedRoute, response: Response, request: Mapping[str, Any], own: str) -> Response:
     """Add the token that the caller sent to a lookup or renewal response: `vault login` stores the token from there.
 
     request: the request's parameters. own: the caller's token.
     """
-    if "auth/token/" not in path or response.mount_type not in _TOKEN_STORE:
-        return response
-    token = own if path.endswith("-self") else request.get("token") or own
-    if path.endswith(_LOOKUPS) and response.data is not None:
+    token = own if route in _OF_CALLER else request.get("token") or own
+    if response.data is not None and route in _LOOKUPS:
         return msgspec.structs.replace(response, data={"id": token, **response.data})
-    if path.endswith("auth/token/lookup-accessor") and response.data is not None:
-        return msgspec.structs.replace(response, data={"id": "", **response.data})
-    if path.endswith(_RENEWALS) and response.auth is not None:
+    if response.auth is not None and route in _RENEWALS:
         return msgspec.structs.replace(response, auth={**response.auth, "client_token": token})
     return response
 
@@ -110,7 +109,7 @@ _UNSUPPORTED: Mapping[str, str] = {
 
 
 def explain_unsupported(path: str) -> str:
-    """Return why a path of Vault is unsupported; empty if the path is not a known one."""
+    """Return why a path without a route is unsupported, if it is one of Vault's. path: relative to its namespace."""
     while path:
         if path in _UNSUPPORTED:
             return f"this path is not supported: {_UNSUPPORTED[path]}"

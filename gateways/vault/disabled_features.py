@@ -6,37 +6,29 @@ ignored parameter is not reported: Terraform would plan a change whenever its co
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
 
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.request import Response
 
 _ROTATION = {"rotation_period": 0, "rotation_schedule": "", "rotation_window": 0}
 _CLOUD = {**_ROTATION, "identity_token_audience": ""}
 _LDAP = {"case_sensitive_names": False}
 
-_FIELDS: Mapping[str, tuple[str, Mapping[str, Any]]] = {
-    "aws": ("config/client", {**_CLOUD, "role_arn": ""}),
-    "azure": ("config", _CLOUD),
-    "gcp": ("config", _CLOUD),
-    "kerberos": ("config/ldap", _LDAP),
-    "ldap": ("config", {**_ROTATION, **_LDAP}),
-}
-"""The configuration path of each type of auth method, and its added fields."""
-
-_AUTH_METHOD = re.compile(r"(?:.+/)?auth/")
+_FIELDS: Sequence[tuple[Routes, Mapping[str, Any]]] = (
+    (Routes("auth/aws: config/client"), {**_CLOUD, "role_arn": ""}),
+    (Routes("auth/azure: config", "auth/gcp: config"), _CLOUD),
+    (Routes("auth/kerberos: config/ldap"), _LDAP),
+    (Routes("auth/ldap: config"), {**_ROTATION, **_LDAP}),
+)
 
 
-def with_disabled_features(path: str, response: Response) -> Response:
+def with_disabled_features(route: ResolvedRoute, response: Response) -> Response:
     """Return a read's response with the fields that Vault would also have."""
-    if response.data is None:
-        return response
-    added: dict[str, Any] = {}
-    if response.mount_type not in ("kv", "cubbyhole", "token") and _AUTH_METHOD.match(path):
-        config_path, fields = _FIELDS.get(response.mount_type, ("", {}))
-        if path.endswith(f"/{config_path}"):
-            added |= fields
-    return msgspec.structs.replace(response, data={**added, **response.data}) if added else response
+    for routes, fields in _FIELDS:
+        if response.data is not None and route in routes:
+            return msgspec.structs.replace(response, data={**fields, **response.data})
+    return response

@@ -1,6 +1,7 @@
 """Vault's HTTP API over ASGI: parses a request, passes it through the interceptor to core, and responds as Vault does.
 
-All paths go to core's router; this module knows no engine.
+All paths go to core's router. Statuses, phrases and fields depend on the resolved route. Only the node's own paths,
+which are streamed or bypass the request limit, are recognized by their exact text: no namespace has them.
 """
 
 from __future__ import annotations
@@ -13,8 +14,9 @@ import msgspec
 
 from holdfast.common import json_worker
 from holdfast.core.mounts import read_forms
-from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
-from holdfast.core.request import URI_HEADER, Operation, Request, Response
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
+from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, address_of, request_of
@@ -49,9 +51,7 @@ from holdfast.gateways.vault.vault_mode import adapt_response
 from holdfast.gateways.vault.wrapping import with_wrapping_token
 from holdfast.proto.errors import (
     HoldfastError,
-    InvalidArgument,
     NotFound,
-    PermissionDenied,
     ShareRejected,
     Unimplemented,
 )
@@ -61,7 +61,9 @@ NO_STORE = (b"cache-control", b"no-store")
 HEALTH_PATH = "sys/health"
 UNSEAL_PATH, SEAL_STATUS_PATH = "sys/unseal", "sys/seal-status"
 HELP_PATH = "sys/internal/help/"
-MOUNTS_PATH = "sys/internal/ui/mounts/"
+
+_LOGIN = Routes("auth/*: login")
+_ACME_NONCE = Routes("pki: acme/new-nonce {directory...}/acme/new-nonce")
 
 _UNCOUNTED = frozenset((HEALTH_PATH, SEAL_STATUS_PATH, UNSEAL_PATH, "sys/leader", "sys/init"))
 """The paths that must reach an overloaded node: its status, and what an operator needs to initialize or unseal it."""
@@ -74,10 +76,15 @@ _BODY_BYTES_MAX = {**dict.fromkeys(_UNCOUNTED, _PROBE_BYTES_MAX), "sys/init": UN
 """The paths with a lower limit than RECEIVED_BYTES_MAX. `sys/init` takes an OpenPGP key for each share."""
 
 
+async def _resolve_built_in(namespace: str, path: str, _consistency: Consistency) -> ResolvedRoute:
+    return resolve_route(namespace, path)
+
+
 class VaultGateway:
     """The ASGI application for paths under `/v1/`.
 
     handle: `Core.handle`. leader_address: returns the leader's API URL; empty if it is unknown or this node leads.
+    resolve: `Inspector.resolve`. The default knows only the built-in mounts.
     """
 
     def __init__(
@@ -87,7 +94,9 @@ class VaultGateway:
         authenticate: Authenticate,
         snapshots: SnapshotStreams,
         leader_address: Callable[[], str],
+        resolve: Callable[[str, str, Consistency], Awaitable[ResolvedRoute]] = _resolve_built_in,
     ) -> None:
+        self._resolve = resolve
         self._interceptor = interceptor
         self._handle = handle
         self._bodies = BodyParser(authenticate)
@@ -98,28 +107,36 @@ class VaultGateway:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         headers = headers_of(scope["headers"])
+        route = ResolvedRoute()
         try:
-            reply = await self._serve(scope, headers, receive, send)
+            path = path_of(scope["raw_path"])
+            is_stale = headers.get("consistency") == Consistency.STALE
+            consistency = Consistency.STALE if is_stale else Consistency.LINEARIZABLE
+            route = await self._resolve(headers.get("namespace", ""), path, consistency)
+            reply = await self._serve(scope, headers, path, route, receive, send)
             if reply is not None:
                 self._interceptor.outflow.check(len(reply.body))
         except DownloadAborted:
             raise  # the server aborts the stream, which signals the failure to the client
         except HoldfastError as error:
-            reply = error_response(error, _path_for_errors(scope), scope["method"])
+            reply = error_response(error, await self._resolve_again(route), scope["method"])
         if reply is None:
             return
-        if reply.status == 204 and scope["method"] == "HEAD" and scope["raw_path"].endswith(b"/acme/new-nonce"):
+        if reply.status == 204 and scope["method"] == "HEAD" and route in _ACME_NONCE:
             reply = reply._replace(status=200)  # RFC 8555, 7.2
         body = b"" if scope["method"] == "HEAD" else reply.body
         start = {"type": "http.response.start", "status": reply.status, "headers": response_headers(reply)}
         await self._interceptor.outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
 
+    async def _resolve_again(self, route: ResolvedRoute) -> ResolvedRoute:
+        """Return a served request's route. A secondary may have received its mount from the primary meanwhile."""
+        return route if route.engine else await self._resolve(route.namespace, route.path, Consistency.STALE)
+
     async def _serve(
-        self, scope: Scope, headers: Mapping[str, str], receive: Receive, send: Send
+        self, scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedRoute, receive: Receive, send: Send
     ) -> VaultResponse | None:
         """Return the response, or None if it was already streamed."""
         method = scope["method"]
-        path = path_of(scope["raw_path"])
         source = (scope, headers)
         if VAULT_MODE.get():
             if clean := clean_path(scope["raw_path"], path):
@@ -132,7 +149,7 @@ class VaultGateway:
             return await self._interceptor.serve(SNAPSHOT_ENTRY, call_from, source, stream, send)
         body = await self._body(receive, path)
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
-        parsed = _parse(scope, headers, path, b"" if deferred else body)
+        parsed = _parse(scope, headers, path, route, b"" if deferred else body)
         if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
             follow = partial(stream_log, self._handle, parsed.data, receive)
             return await self._interceptor.serve(MONITOR_ENTRY, call_from, source, follow, send)
@@ -140,7 +157,7 @@ class VaultGateway:
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
             run: Callable[..., VaultRequest] = copy_context().run  # the JSON thread needs VAULT_MODE
-            reply = partial(self._serve_large, body, partial(run, _parse, scope, headers, path))
+            reply = partial(self._serve_large, body, partial(run, _parse, scope, headers, path, route))
             return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
 
@@ -155,14 +172,15 @@ class VaultGateway:
 
     async def _serve_request(self, parsed: VaultRequest, call: Call) -> VaultResponse:
         if parsed.help:
-            help_response = await self._handle(request_of(call, Operation.READ, HELP_PATH + parsed.path, {}))
+            call = msgspec.structs.replace(call, namespace=parsed.route.namespace)
+            help_response = await self._handle(request_of(call, Operation.READ, HELP_PATH + parsed.route.path, {}))
             return VaultResponse(
                 200,
                 encoded({"help": "" if help_response.data is None else help_response.data["help"], "see_also": None}),
             )
         if parsed.path == HEALTH_PATH and parsed.operation is Operation.READ:
             health = await self._handle(request_of(call, Operation.READ, HEALTH_PATH))
-            return health_response(adapt_fields(HEALTH_PATH, health.data or {}), parsed.data)
+            return health_response(adapt_fields(parsed.route, health.data or {}), parsed.data)
         reads = parsed.operation is Operation.READ
         parsed, call = with_wrapping_token(parsed, call)
         request = request_of(
@@ -175,7 +193,7 @@ class VaultGateway:
                 response = await self._elections.serve(request)
         except NotFound as error:
             if error.details == NO_ROUTE:
-                return await self._serve_unrouted(parsed, call, error)
+                return _explain_unrouted(parsed, await self._resolve_again(parsed.route), call, error)
             if error.details != read_forms.DELETES_FOLDER:
                 raise
             response = Response()
@@ -183,30 +201,29 @@ class VaultGateway:
             if error.details.get("kind") != "repeated" or parsed.path != UNSEAL_PATH:
                 raise
             status = await self._handle(request_of(call, Operation.READ, SEAL_STATUS_PATH))
-            return build_response(status, Operation.READ, SEAL_STATUS_PATH, call.id)  # a repeated share is not an error
+            return build_response(status, Operation.READ, parsed.route, call.id)  # a repeated share is not an error
+        if not parsed.route.engine:
+            parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
         if VAULT_MODE.get():
-            response = adapt_response(response, parsed.operation, parsed.path)
+            response = adapt_response(response, parsed.operation, parsed.route)
         if is_expensive(response):
             return await json_worker.run(_encode, response, parsed, call)
         return _encode(response, parsed, call)
 
-    async def _serve_unrouted(self, parsed: VaultRequest, call: Call, error: NotFound) -> VaultResponse:
-        """Respond to a path without a route, with the alternative if one is known.
 
-        A known unsupported path does not get 404, which Vault's clients read as "nothing is stored yet".
-        """
-        if why := explain_unsupported(parsed.path):
-            raise Unimplemented(why)
-        if error.message != NOT_IN_MOUNT:  # looking up an absent mount would put a denial into the audit log
-            raise error
-        try:
-            mount = await self._handle(request_of(call, Operation.READ, MOUNTS_PATH + parsed.path))
-        except (NotFound, PermissionDenied, Unimplemented):
-            raise error from None
-        if ((mount.data or {}).get("options") or {}).get("version") != "2":
-            raise error
-        hint = Response(warnings=(versioned_path_hint(parsed.operation),))
-        return build_response(hint, parsed.operation, parsed.path, call.id)._replace(status=404)
+def _explain_unrouted(parsed: VaultRequest, route: ResolvedRoute, call: Call, error: NotFound) -> VaultResponse:
+    """Respond to an authorized request for a path that no mount declares, with the alternative if one is known.
+
+    A known unsupported path does not get 404, which Vault's clients read as "nothing is stored yet".
+    """
+    if why := explain_unsupported(route.path):
+        raise Unimplemented(why)
+    if parsed.read_form == read_forms.FOLDER_WRITE:
+        read_forms.check_folder_write(route.engine, route.mount)
+    if not route.is_versioned_kv:
+        raise error
+    hint = Response(warnings=(versioned_path_hint(parsed.operation),))
+    return build_response(hint, parsed.operation, route, call.id)._replace(status=404)
 
 
 def response_headers(reply: VaultResponse) -> list[tuple[bytes, bytes]]:
@@ -221,29 +238,29 @@ def response_headers(reply: VaultResponse) -> list[tuple[bytes, bytes]]:
 
 def _encode(response: Response, parsed: VaultRequest, call: Call) -> VaultResponse:
     if parsed.operation is Operation.READ:
-        response = with_disabled_features(parsed.path, response)
-    response = sort_keys(with_token(parsed.path, response, parsed.data, call.token), parsed)
-    return build_response(response, parsed.operation, parsed.path, call.id)
+        response = with_disabled_features(parsed.route, response)
+    response = sort_keys(with_token(parsed.route, response, parsed.data, call.token), parsed)
+    return build_response(response, parsed.operation, parsed.route, call.id)
 
 
-def _parse(scope: Scope, headers: Mapping[str, str], path: str, body: bytes) -> VaultRequest:
+def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedRoute, body: bytes) -> VaultRequest:
     """Parse the request, including the credentials that some logins send in the Authorization header."""
     kind = headers.get("content_type", "")
     accept = headers.get("accept", "")
-    parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept)
+    parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept, route)
     if scope["method"] == "HEAD" or scope["raw_path"][-1:] == b"/":
         parsed = _with_read_form(parsed, scope)
     authorization = headers.get("authorization", "")
-    if authorization[:10].lower() == "negotiate " and path.endswith("/login"):
+    if authorization[:10].lower() == "negotiate " and route in _LOGIN:
         parsed.data.setdefault("authorization", authorization)  # a Kerberos ticket
     return with_basic(parsed, authorization) if authorization[:6].lower() == "basic " else parsed
 
 
 def _with_read_form(parsed: VaultRequest, scope: Scope) -> VaultRequest:
     """Mark a request that has the method HEAD or a trailing slash."""
-    if parsed.operation not in read_forms.OPERATIONS or parsed.path in _UNCOUNTED or not VAULT_MODE.get():
+    if parsed.path in _UNCOUNTED or not VAULT_MODE.get():
         return parsed
-    form = read_forms.form_of(f"{parsed.path}/", is_head=scope["method"] == "HEAD")
+    form = read_forms.form_of(parsed.operation, parsed.route, has_slash=True, is_head=scope["method"] == "HEAD")
     return msgspec.structs.replace(parsed, read_form=form)
 
 
@@ -269,13 +286,6 @@ def call_from(request: tuple[Scope, Mapping[str, str]], call_id: str) -> Call:
         remote_address=address_of(scope.get("client")),
         certificates=tuple(tls.get("client_cert_chain", ())),
     )
-
-
-def _path_for_errors(scope: Scope) -> str:
-    try:
-        return path_of(scope["raw_path"])
-    except InvalidArgument:  # the invalid path is the error being reported
-        return ""
 
 
 def _wants_redirect(headers: Mapping[str, str]) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from holdfast.core.mounts.resolved_route import ResolvedRoute
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Reply, Scope
 from holdfast.gateways.common.call import request_of
@@ -14,8 +15,11 @@ from holdfast.gateways.vault.requests import PREFIX, headers_of
 from holdfast.gateways.vault.responses import JSON, build_response, encode_stored_version
 from holdfast.proto.errors import HoldfastError
 
-_SPECIAL_PATH = re.compile(rb"auth/token/|[%\x80-\xff]")
-"""The gateway rewrites these paths or their responses. It also rewrites malformed paths, which no batch serves."""
+_SPECIAL_PATH = re.compile(rb"[%\x80-\xff]")
+"""The gateway decodes these paths. It also rewrites malformed paths, which no batch serves."""
+
+_SECRET = ResolvedRoute(engine="kv")
+"""A batch serves only versions of secrets."""
 
 
 def _parse(scope: Scope, body: bytes, call_id: str) -> Request | None:
@@ -33,12 +37,12 @@ def _parse(scope: Scope, body: bytes, call_id: str) -> Request | None:
 def _encode(request: Request, response: Response) -> Reply:
     if (body := encode_stored_version(response, request.id)) is not None:
         return Reply(200, [NO_STORE, (b"content-type", JSON), (b"content-length", b"%d" % len(body))], body)
-    reply = build_response(response, request.operation, request.path, request.id)  # a worker has handed it over
+    reply = build_response(response, request.operation, _SECRET, request.id)  # a worker has handed it over
     return Reply(reply.status, response_headers(reply), reply.body)
 
 
-def _encode_error(request: Request, error: HoldfastError) -> Reply:
-    reply = error_response(error, request.path, "GET")
+def _encode_error(_request: Request, error: HoldfastError) -> Reply:
+    reply = error_response(error, _SECRET, "GET")
     return Reply(reply.status, response_headers(reply), reply.body)
 
 

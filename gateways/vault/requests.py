@@ -14,6 +14,7 @@ import msgspec
 
 from holdfast.common.json_codec import BATCH_BYTES_MAX, DATA_BYTES_MAX, parse_object
 from holdfast.core.mounts.aliases import translate_kv_alias
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.request import Operation
 from holdfast.gateways.common.call import (
     VAULT_MODE,
@@ -77,6 +78,7 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     operation: Operation
     path: str
+    route: ResolvedRoute
     data: dict[str, Any]
     help: bool = False
     read_form: str = ""
@@ -121,11 +123,21 @@ def call_of(call_id: str, headers: Mapping[str, str], *, remote_address: str, ce
 
 
 def parse_request(
-    method: str, path: str, query: bytes, content_type: str, body: bytes, accept: str = "*/*"
+    method: str,
+    path: str,
+    query: bytes,
+    content_type: str,
+    body: bytes,
+    accept: str = "*/*",
+    route: ResolvedRoute | None = None,
 ) -> VaultRequest:
-    """Parse the operation, path and parameters. Raises InvalidArgument, and Unimplemented for an unknown method."""
-    if method == "GET" and not query and path != _METRICS:  # a plain read
-        return VaultRequest(operation=Operation.READ, path=path, data={})
+    """Parse the operation, path and parameters. Raises InvalidArgument, and Unimplemented for an unknown method.
+
+    route: where the path leads; by default, it is taken to begin with no namespace.
+    """
+    route = route or resolve_route("", path)
+    if method == "GET" and not query and route not in _METRICS:  # a plain read
+        return VaultRequest(operation=Operation.READ, path=path, route=route, data={})
     operation = _OPERATIONS.get(method)
     if operation is None:
         raise Unimplemented("the HTTP method is not supported: use GET, LIST, POST, PUT, PATCH or DELETE")
@@ -143,23 +155,23 @@ def parse_request(
                 field="recover_snapshot_id",
             )
         parameters = _body(content_type, body)
-    elif method == "DELETE" and path == _REKEY and VAULT_MODE.get():
+    elif method == "DELETE" and route in _REKEY and VAULT_MODE.get():
         parameters = _body(content_type, body)  # the nonce
     if method == "SCAN":
         parameters["recursive"] = True
-    if path == _METRICS and accept.startswith(_OPEN_METRICS):
+    if route in _METRICS and accept.startswith(_OPEN_METRICS):
         parameters.setdefault("format", "prometheus")
-    if operation is Operation.UPDATE and _MOUNT.fullmatch(path) and not VAULT_MODE.get():
+    if operation is Operation.UPDATE and route in _MOUNT and route not in _TUNING and not VAULT_MODE.get():
         parameters = translate_kv_alias(parameters)  # a leader of 0.2.0 does not translate
-    return VaultRequest(operation=operation, path=path, data=parameters, help=shows_help)
+    return VaultRequest(operation=operation, path=path, route=route, data=parameters, help=shows_help)
 
 
-_OIDC_TOKEN_PATH = re.compile(r"(?:.+/)?identity/oidc/provider/[^/]+/token")
+_OIDC_TOKEN = Routes("identity: oidc/provider/{name}/token")
 
 
 def with_basic(request: VaultRequest, authorization: str) -> VaultRequest:
     """Add the client id and secret from a Basic Authorization header to an OIDC token request (RFC 6749, 2.3.1)."""
-    if not _OIDC_TOKEN_PATH.fullmatch(request.path):
+    if request.route not in _OIDC_TOKEN:
         return request
     try:
         name, colon, secret = base64.b64decode(authorization[6:], validate=True).decode().partition(":")
@@ -173,10 +185,11 @@ def with_basic(request: VaultRequest, authorization: str) -> VaultRequest:
     return msgspec.structs.replace(request, data={**request.data, **credentials})
 
 
-_METRICS, _OPEN_METRICS = "sys/metrics", "application/openmetrics-text"
-"""The path that Prometheus scrapes, and the Accept header that identifies it."""
+_METRICS = Routes("sys: metrics")
+_OPEN_METRICS = "application/openmetrics-text"
+"""The Accept header that identifies Prometheus."""
 
-_REKEY = "sys/rekey/init"
+_REKEY = Routes("sys: rekey/init")
 
 _OCSP_GET = "/ocsp/M"
 """The start of an OCSP request in a path: in base64, every DER sequence starts with M."""
@@ -202,7 +215,8 @@ def _escape_ocsp_request(path: str) -> str:
     return f"{mount}/ocsp/{text.replace('/', '_')}"
 
 
-_MOUNT = re.compile(r"sys/mounts/(?!.*/tune$).+")
+_TUNING = Routes("sys: mounts/{path...}/tune")
+_MOUNT = Routes("sys: mounts/{path...}")
 """Matches requests that enable a mount, whose Vault aliases for the KV type are translated in the gateway.
 
 The core translates them too, but a leader that runs 0.2.0 does not know the aliases.

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.request import Operation, Response, StoredJson
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.common.encoding import encode_envelope
@@ -35,17 +36,17 @@ _STORED_VERSION = (
     b'"wrap_info":null,"warnings":null,"auth":null,"mount_type":"%b"}\n'
 )
 
-_ACCESSORS = "auth/token/accessors"
+_ACCESSORS = Routes("auth/token: accessors")
 _DELETED = {"created_time", "custom_metadata", "deletion_time", "destroyed", "version"}
 
 
-def build_response(response: Response, operation: Operation, path: str, request_id: str) -> VaultResponse:
+def build_response(response: Response, operation: Operation, route: ResolvedRoute, request_id: str) -> VaultResponse:
     """Translate core's response to an HTTP response."""
     data = response.data
     if (raw := response.raw) is not None:
         return VaultResponse(raw.status, raw.body, _encode_headers(raw.headers), raw.content_type.encode("latin-1"))
     if response.headers:
-        plain = build_response(msgspec.structs.replace(response, headers=()), operation, path, request_id)
+        plain = build_response(msgspec.structs.replace(response, headers=()), operation, route, request_id)
         return plain._replace(headers=_encode_headers(response.headers))
     if (
         data is None
@@ -58,7 +59,7 @@ def build_response(response: Response, operation: Operation, path: str, request_
     if operation is Operation.LIST and data is not None and not data.get("keys", True):
         return NOT_FOUND
     if data is not None:
-        data = adapt_fields(path, data)
+        data = adapt_fields(route, data)
     envelope: dict[str, Any] = {
         "request_id": request_id,
         "lease_id": response.lease_id,
@@ -68,12 +69,12 @@ def build_response(response: Response, operation: Operation, path: str, request_
         "wrap_info": response.wrap_info,
         "warnings": list(response.warnings) or None,
         "auth": response.auth,
-        "mount_type": response.mount_type or ("system" if path.startswith("sys/") else ""),
+        "mount_type": response.mount_type or ("system" if route.engine == "sys" else ""),
     }
-    if path.startswith("sys/") and data is not None:
+    if route.engine == "sys" and data is not None:
         envelope = {**data, **envelope}  # early Vault clients read these at the top level
         if VAULT_MODE.get():
-            envelope = adapt_envelope(envelope, path)
+            envelope = adapt_envelope(envelope, route)
     return VaultResponse(response.status or (404 if _is_deleted_version(data) else 200), encoded(envelope))
 
 
@@ -99,7 +100,7 @@ def sort_keys(response: Response, request: VaultRequest) -> Response:
     keys = None if response.data is None else response.data.get("keys")
     if request.operation is not Operation.LIST or not isinstance(keys, list) or _is_paged(request.data):
         return response
-    if request.path.endswith(_ACCESSORS):
+    if request.route in _ACCESSORS:
         return response
     return msgspec.structs.replace(response, data={**(response.data or {}), "keys": sorted(keys)})
 

@@ -7,6 +7,7 @@ from contextlib import aclosing
 from string import punctuation
 from urllib.parse import quote
 
+from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.request import Operation, Response
 from holdfast.gateways.asgi import Receive, Send
 from holdfast.gateways.common.call import Call, request_of
@@ -41,7 +42,9 @@ async def serve_snapshot(
     if method in ("POST", "PUT") and path == LOAD_PATH:
         request = request_of(call, Operation.UPDATE, path)
         snapshot_id = await streams.load(request, unpacked(_parts(receive)))
-        return build_response(Response(data={"snapshot_id": snapshot_id}), request.operation, path, request.id)
+        return build_response(
+            Response(data={"snapshot_id": snapshot_id}), request.operation, resolve_route("", path), request.id
+        )
     if method in ("POST", "PUT"):
         restored = await streams.restore(
             request_of(call, Operation.UPDATE, path),

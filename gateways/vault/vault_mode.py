@@ -2,34 +2,38 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlencode
 
 import msgspec
 
+from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.pipeline.postprocess import IGNORED_PARAMETERS
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition
 
-_WITHOUT_RESULT: Mapping[Operation, re.Pattern[str]] = {
-    Operation.UPDATE: re.compile(
-        r"(?:.+/)?sys/(?:leases/)?revoke-(?:prefix|force)/.+"
-        r"|sys/(?:rotate|rotate/config|step-down|storage/raft/(?:remove-peer|autopilot/configuration))"
+_WITHOUT_RESULT: Mapping[Operation, Routes] = {
+    Operation.UPDATE: Routes(
+        "sys: leases/revoke-prefix/{prefix...} leases/revoke-force/{prefix...}",
+        "sys: revoke-prefix/{prefix...} revoke-force/{prefix...}",
+        "sys: rotate rotate/config step-down storage/raft/remove-peer storage/raft/autopilot/configuration",
     ),
-    Operation.DELETE: re.compile("sys/(?:generate-root/attempt|rekey/init)"),
+    Operation.DELETE: Routes("sys: generate-root/attempt rekey/init"),
 }
-"""The paths at which Holdfast reports a result and Vault returns status 204."""
+"""The routes at which Holdfast reports a result and Vault returns status 204."""
 
-_WITHOUT_ENVELOPE = re.compile(
-    r"sys/(?:init|unseal|leader|seal-status|seal-backend-status|generate-root/.+|rekey/(?:init|update|verify)"
-    r"|internal/ui/feature-flags)"
+_WITHOUT_ENVELOPE = Routes(
+    "sys: init unseal leader seal-status seal-backend-status internal/ui/feature-flags",
+    "sys: generate-root/{step} rekey/init rekey/update rekey/verify",
 )
 
 _KEPT_NULLS = ("feature_flags", "pgp_fingerprints")
 
-_REKEY_VERIFICATION = "sys/rekey/verify"
+_REKEY = Routes("sys: rekey/{step}")
+_REKEY_VERIFICATION = Routes("sys: rekey/verify")
+_ROTATION_CONFIG = Routes("sys: rotate/config")
+_KEY_STATUS = Routes("sys: key-status")
 
 _WRITES_WITHOUT_WARNINGS = frozenset(
     {"approle", "aws", "azure", "cert", "gcp", "github", "jwt", "kerberos", "kubernetes", "ldap", "oidc"}
@@ -42,22 +46,22 @@ _WARNINGS_CHARS_MAX = 2048
 """Proxies limit the size of a response's headers, nginx to 4 KiB."""
 
 
-def adapt_response(response: Response, operation: Operation, path: str) -> Response:
+def adapt_response(response: Response, operation: Operation, route: ResolvedRoute) -> Response:
     """Return a response as Vault would give it. Raises FailedPrecondition where Vault has no response."""
     if response.auth is not None and response.auth.get("identity_policies", ()) is None:
         return msgspec.structs.replace(response, auth=_without(response.auth, "identity_policies"))
     if response.warnings and operation is Operation.UPDATE and _has_only_advice(response):
         text = urlencode({"warning": response.warnings}, doseq=True, errors="replace")
         return Response(headers=((_WARNINGS_HEADER, text[:_WARNINGS_CHARS_MAX]),))
-    if response.data is None or response.mount_type not in ("", "system"):
+    if response.data is None or route.engine != "sys":
         return response
-    if (pattern := _WITHOUT_RESULT.get(operation)) and pattern.fullmatch(path) and not response.status:
-        return Response(warnings=response.warnings if path == "sys/rotate/config" else ())
-    if path == _REKEY_VERIFICATION and operation is Operation.READ and not response.data["rekey"]["started"]:
+    if route in _WITHOUT_RESULT.get(operation, ()) and not response.status:
+        return Response(warnings=response.warnings if route in _ROTATION_CONFIG else ())
+    if route in _REKEY_VERIFICATION and operation is Operation.READ and not response.data["rekey"]["started"]:
         raise FailedPrecondition("no rekey configuration found: start a rekey at sys/rekey/init")
-    if path.startswith("sys/rekey/") and response.data.get("pgp_fingerprints") == []:
+    if route in _REKEY and response.data.get("pgp_fingerprints") == []:
         return msgspec.structs.replace(response, data={**response.data, "pgp_fingerprints": None})
-    if path == "sys/key-status" and response.data["reencryption"] is None:
+    if route in _KEY_STATUS and response.data["reencryption"] is None:
         return msgspec.structs.replace(response, data=_without(response.data, "reencryption"))
     return response
 
@@ -72,9 +76,9 @@ def _has_only_advice(response: Response) -> bool:
     )
 
 
-def adapt_envelope(envelope: dict[str, Any], path: str) -> dict[str, Any]:
+def adapt_envelope(envelope: dict[str, Any], route: ResolvedRoute) -> dict[str, Any]:
     """Omit the nulls of an envelope in sys/ if Vault responds without one. Its `data` stays complete."""
-    if not _WITHOUT_ENVELOPE.fullmatch(path):
+    if route not in _WITHOUT_ENVELOPE:
         return envelope
     return {name: value for name, value in envelope.items() if value is not None or name in _KEPT_NULLS}
 

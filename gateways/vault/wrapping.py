@@ -7,8 +7,13 @@ import re
 
 import msgspec
 
+from holdfast.core.mounts.resolved_route import Routes
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.vault.requests import VaultRequest
+
+TAKES_WRAPPING_TOKEN = Routes("sys: wrapping/lookup wrapping/rewrap wrapping/unwrap")
+_LOOKUP = Routes("sys: wrapping/lookup")
+_NAMES_TOKEN = Routes("auth/token: lookup revoke revoke-orphan")
 
 _JWT = re.compile(r"eyJ[\w-]{1,256}\.([\w-]{1,2048})\.[\w-]+", re.ASCII)
 
@@ -19,11 +24,13 @@ class _Claims(msgspec.Struct):
 
 
 def with_wrapping_token(request: VaultRequest, call: Call) -> tuple[VaultRequest, Call]:
-    """Return a request to `sys/wrapping/` with its wrapping token in the form and the place that the core expects."""
-    if not request.path.startswith("sys/wrapping/") or request.path == "sys/wrapping/wrap":
+    """Return a request with its wrapping token in the form and the place that the core expects."""
+    if request.route in TAKES_WRAPPING_TOKEN:
+        call = msgspec.structs.replace(call, token=_plain_token(call.token))
+    elif request.route not in _NAMES_TOKEN:
         return request, call
-    call, token = msgspec.structs.replace(call, token=_plain_token(call.token)), request.data.get("token")
-    if not token and request.path == "sys/wrapping/lookup":
+    token = request.data.get("token")
+    if not token and request.route in _LOOKUP:
         token = call.token
     if token and isinstance(token, str):
         request = msgspec.structs.replace(request, data={**request.data, "token": _plain_token(token)})
@@ -35,7 +42,7 @@ def _plain_token(token: str) -> str:
 
     The signature is not verified: the claim is itself the secret, and anyone who knows it can send it directly.
     """
-    if (match := _JWT.fullmatch(token)) is None:
+    if (match := _JWT.fullmatch(token.strip())) is None:
         return token
     try:
         claims = msgspec.json.decode(base64.urlsafe_b64decode(match[1] + "=="), type=_Claims)

@@ -21,6 +21,7 @@ from holdfast.common import durations, hcl, json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.core.audit.hashing import UNAUTHENTICATED, Hasher
 from holdfast.core.identity.oidc import claims
+from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.policy import passwords, rules
 from holdfast.engines.gcp import bindings
@@ -80,7 +81,7 @@ def _route_url(data: bytes) -> None:
         azure_requests.path_of(raw_path)
         azure_requests.query_of(query)
     path = vault_requests.path_of(raw_path)
-    vault_refusals.error_response(Unauthenticated("no token"), path)
+    vault_refusals.error_response(Unauthenticated("no token"), resolve_route("", path))
     for method in ("GET", "POST"):
         vault_requests.with_basic(vault_requests.parse_request(method, path, query, "", b""), "Basic YTpi")
 

@@ -80,15 +80,27 @@ def _certificates(folder: Path) -> tuple[IssuedFiles, IssuedFiles]:
 
 
 async def vault_json_response(
-    handle: Callable[[Request], Awaitable[Response]], method: str, path: str, body: bytes = b"", *, token: str = "mine"
+    handle: Callable[[Request], Awaitable[Response]],
+    method: str,
+    path: str,
+    body: bytes = b"",
+    *,
+    token: str = "mine",
+    namespace: str = "",
 ) -> tuple[int, Any]:
     """Send a request to the Vault gateway, and return the status and parsed JSON. handle: the core's handler."""
-    status, answer = await vault_raw_response(handle, method, path, body, token=token)
+    status, answer = await vault_raw_response(handle, method, path, body, token=token, namespace=namespace)
     return status, json.loads(answer or b"null")
 
 
 async def vault_raw_response(
-    handle: Callable[[Request], Awaitable[Response]], method: str, path: str, body: bytes = b"", *, token: str = "mine"
+    handle: Callable[[Request], Awaitable[Response]],
+    method: str,
+    path: str,
+    body: bytes = b"",
+    *,
+    token: str = "mine",
+    namespace: str = "",
 ) -> tuple[int, bytes]:
     """Like `vault_json_response`, but return the raw body."""
     sent = list[Event]()
@@ -102,7 +114,7 @@ async def vault_raw_response(
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
     unused: Any = None
     path, _, query = path.partition("?")
-    headers = [(b"x-vault-token", token.encode())]
+    headers = [(b"x-vault-token", token.encode()), (b"x-vault-namespace", namespace.encode())]
     scope = {
         "method": method,
         "raw_path": f"/v1/{path}".encode(),
@@ -110,8 +122,10 @@ async def vault_raw_response(
         "headers": headers,
         "extensions": {},
     }
-    authenticate = getattr(getattr(handle, "__self__", None), "authenticate", unused)  # that of the same core
-    await VaultGateway(interceptor, handle, authenticate, unused, lambda: "")(scope, receive, send)
+    core = getattr(handle, "__self__", None)
+    resolver = {"resolve": core.inspector.resolve} if hasattr(core, "inspector") else {}
+    gateway = VaultGateway(interceptor, handle, getattr(core, "authenticate", unused), unused, lambda: "", **resolver)
+    await gateway(scope, receive, send)
     return sent[0]["status"], sent[1]["body"]
 
 

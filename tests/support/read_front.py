@@ -87,7 +87,14 @@ class ReadFront:
         kv = KvService(core.handle, core.authenticate, core.read_all, unused)
         self._gateways = Gateways(
             grpc=GrpcGateway(self.interceptor, methods_of(kv_pb2.DESCRIPTOR.services_by_name["KvService"], kv)),
-            vault=VaultGateway(self.interceptor, core.handle, core.authenticate, unused, lambda: "http://leader.test"),
+            vault=VaultGateway(
+                self.interceptor,
+                core.handle,
+                core.authenticate,
+                unused,
+                lambda: "http://leader.test",
+                core.inspector.resolve,
+            ),
             azure=unused,
             aws=unused,
             get_settings=core.inspector.get_http_settings,

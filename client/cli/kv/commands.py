@@ -22,6 +22,7 @@ from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
+from holdfast.common.error_details import is_missing_secret
 from holdfast.common.kv_paths import NO_SECRET
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
@@ -202,7 +203,7 @@ def get(app: App, path: str, version: int, export: str | None, mount: str, field
         try:
             secret = client.kv.get(location.name, version=version, mount=location.mount)
         except NotFound as missing:
-            if NO_SECRET not in missing.message:  # a version, mount or namespace is missing
+            if not is_missing_secret(missing):
                 raise
             raise NotFound(f"{NO_SECRET}: {location.path}. {_not_found_hint(location, path)}") from None
     if field or export:

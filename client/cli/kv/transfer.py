@@ -10,7 +10,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_a
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option, print_line
 from holdfast.client.cli.kv.paths import locate, short_path_hint
-from holdfast.common.kv_paths import NO_SECRET
+from holdfast.common.error_details import is_missing_secret
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 _source = click.argument("source", shell_complete=completers.kv_paths)
@@ -71,7 +71,7 @@ def _transfer(app: App, verb: str, source: str, destination: str, *, preview: bo
                 for result in page["results"]:
                     _print_result(app, result)
         except NotFound as missing:
-            if NO_SECRET not in missing.message:
+            if not is_missing_secret(missing):
                 raise
             hint = short_path_hint(locate(app, client, "", source)) or f"To {verb} a folder, end its path in /."
             raise NotFound(f"{missing.message}: {source}. {hint}") from None

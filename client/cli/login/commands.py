@@ -16,6 +16,7 @@ from holdfast.client.cli.responses import envelope
 from holdfast.client.cli.text import input_line
 from holdfast.client.config import checked_token, lookup, write_token_file
 from holdfast.client.local_errors import LocalError
+from holdfast.common.error_details import LOGIN_METHOD
 from holdfast.proto.errors import NotFound, Unauthenticated
 
 if TYPE_CHECKING:
@@ -111,7 +112,7 @@ def log_in(
     try:
         response = _LOGIN_BY_METHOD[method](app, arguments, path or method)
     except Unauthenticated as error:
-        if "the token is missing" not in error.message:
+        if LOGIN_METHOD in error.details:
             raise
         raise NotFound(  # a login path would not have required a token
             f"no auth method is enabled at auth/{(path or method).strip('/')}/. If it is mounted elsewhere,"

@@ -12,6 +12,7 @@ from support.core_node import CoreNode, RecordingAuditDevice
 from support.declared import mounted
 
 from holdfast.core.audit import AuditBroker
+from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.plugin import Operation, names
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.walking import scan_tree
@@ -133,7 +134,9 @@ async def test_pages_add_up_to_the_complete_list(kind: str, vault_api: bool) -> 
         except NotFound:
             return []
         if vault_api:
-            response = sort_keys(response, VaultRequest(operation=Operation.LIST, path=path, data=data, help=False))
+            response = sort_keys(
+                response, VaultRequest(operation=Operation.LIST, path=path, route=resolve_route("", path), data=data)
+            )
         assert response.data is not None
         assert list(response.data.get("key_info", response.data["keys"])) == response.data["keys"]
         return list(response.data["keys"])

@@ -10,7 +10,7 @@ from support.gateway import Meter, vault_json_response, vault_raw_response
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.json_codec import loads, parse_object
-from holdfast.core.mounts.table import NO_ROUTE, NOT_IN_MOUNT
+from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.common.call import VAULT_MODE
@@ -78,15 +78,11 @@ async def test_repeated_share_returns_unseal_progress() -> None:
 
 
 async def test_kv_v1_path_on_v2_mount_is_explained() -> None:
-    async def handle(request: Request) -> Response:
-        if request.path.startswith("sys/internal/ui/mounts/"):
-            version = "2" if "/secret/" in request.path else "1"
-            return Response(data={"options": {"version": version}})
-        raise NotFound(NOT_IN_MOUNT, details=NO_ROUTE)
-
-    status, body = await vault_json_response(handle, "PUT", "secret/foo", b'{"a": 1}')
+    node = await CoreNode().bootstrap()
+    status, body = await vault_json_response(node.core.handle, "PUT", "secret/foo", b'{"a": 1}', token=node.token)
     assert (status, "vault kv put" in body["warnings"][0]) == (404, True)
-    assert "errors" in (await vault_json_response(handle, "GET", "other/foo"))[1]
+    assert "errors" in (await vault_json_response(node.core.handle, "GET", "other/foo", token=node.token))[1]
+    assert (await vault_json_response(node.core.handle, "GET", "secret/foo"))[0] == 403
 
 
 async def test_unsupported_vault_feature_is_rejected_not_empty() -> None:
@@ -164,7 +160,7 @@ async def test_a_redirect_never_moves_a_client_from_tls_to_plain_http(
     ("method", "path", "statuses"),
     [
         ("PUT", "sys/rotate", (200, 204)),
-        ("PUT", "team/sys/leases/revoke-prefix/database", (200, 204)),
+        ("PUT", "sys/leases/revoke-prefix/database", (200, 204)),
         ("GET", "sys/rotate/config", (200, 200)),
         ("GET", "sys/rekey/verify", (200, 400)),
         ("GET", "secret/data//app", (200, 307)),

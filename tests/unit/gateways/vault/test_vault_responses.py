@@ -2,19 +2,21 @@
 
 import json
 
+import msgspec
 import pytest
 
 from holdfast.common import json_codec
-from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.common.error_details import LOGIN_METHOD
+from holdfast.core.mounts.resolved_route import resolve_route
+from holdfast.core.mounts.table import NO_ROUTE, Kind, MountTable, new_mount
 from holdfast.core.pipeline.failures import FAILED_IN
-from holdfast.core.pipeline.write_path import LOGIN_METHOD
 from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
 from holdfast.core.request import Operation, RawBody, Response
 from holdfast.gateways.common.call import VAULT_MODE
+from holdfast.gateways.vault import errors, responses
 from holdfast.gateways.vault.differences import explain_unsupported
-from holdfast.gateways.vault.errors import error_response
 from holdfast.gateways.vault.health import health_response
-from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, build_response
+from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND
 from holdfast.proto.errors import (
     AlreadyExists,
     AlreadyInitialized,
@@ -29,6 +31,27 @@ from holdfast.proto.errors import (
     Unavailable,
     Unimplemented,
 )
+
+MOUNTS = {"secret/": "kv", "db/": "database", "team/db/": "database", "auth/corp/": "ldap"} | {
+    f"{prefix}{engine}/": engine for prefix in ("", "auth/") for engine in ("aws", "gcp", "ldap")
+}
+
+
+def route_of(path):
+    mount = new_mount(engine="", created="", options={}, description="", random_bytes=bytes)
+    mounts = {
+        at: msgspec.structs.replace(mount, type=engine, kind=Kind.AUTH if at.startswith("auth/") else Kind.SECRET)
+        for at, engine in MOUNTS.items()
+    }
+    return resolve_route("", path, MountTable(mounts))
+
+
+def error_response(error, path="", method="GET"):
+    return errors.error_response(error, route_of(path), method)
+
+
+def build_response(response, operation, path, request_id):
+    return responses.build_response(response, operation, route_of(path), request_id)
 
 
 def answer(response, operation=Operation.READ, path="secret/data/app"):
@@ -182,6 +205,7 @@ def test_error_messages_contain_vault_phrases(error, path, status, phrase) -> No
         (FailedPrecondition("not an allowed role: x"), "team/db/creds/app", (400, 400)),
         (InvalidArgument("x", details=MISSING_PARAMETER), "cubbyhole/a", (400, 500)),
         (InvalidArgument("x", details=MISSING_PARAMETER), "kv/a", (400, 400)),
+        (InvalidArgument("x", details=MISSING_PARAMETER), "secret/data/cubbyhole/a", (400, 400)),
     ],
 )
 def test_only_vault_mode_reports_internal_errors_as_vault_does(error, path, statuses) -> None:
