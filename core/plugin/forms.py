@@ -124,9 +124,14 @@ class Networks(Texts):
         except ValueError:
             raise InvalidArgument(f"{name} must be networks such as 10.0.0.0/8, or addresses", field=name) from None
         if self.bare_hosts:
-            hosts = map(ipaddress.ip_interface, written)
-            written = tuple(str(host.ip if host.network.num_addresses == 1 else host) for host in hosts)
+            written = tuple(map(without_host_prefix, written))
         return written if self.as_written else blocks
+
+
+def without_host_prefix(block: str) -> str:
+    """Return a CIDR block as Vault spells it: a single address has no prefix length."""
+    host = ipaddress.ip_interface(block)
+    return str(host.ip if host.network.num_addresses == 1 else host)
 
 
 @dataclass(frozen=True, kw_only=True)

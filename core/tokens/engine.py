@@ -31,7 +31,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull, missing
-from holdfast.core.plugin.forms import After, common
+from holdfast.core.plugin.forms import After, common, without_host_prefix
 from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, hooks_by_type
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
@@ -516,6 +516,7 @@ def _to_response(ctx: HandlerContext, entry: TokenEntry, entity_id: str, identit
         "type": entry.type,
     }
     if ctx.like_vault:
+        data["bound_cidrs"] = [without_host_prefix(block) for block in entry.bound_cidrs]
         data = {name: value for name, value in data.items() if value or name not in _OMITTED_IF_EMPTY}
     if ctx.vault_api and identity_policies:
         data["external_namespace_policies"] = {}

@@ -30,7 +30,7 @@ class Case(NamedTuple):
 CASES = {
     "child": Case("create", {}, {}, "bound_cidrs", NETWORK, NETWORK),
     "role": Case("create/job", {}, {}, "bound_cidrs", NETWORK, None),
-    "bound role": Case("create/job", {"bound_cidrs": "10.1.0.0/16"}, {}, "bound_cidrs", *[["10.1.0.0/16"]] * 2),
+    "bound role": Case("create/job", {"bound_cidrs": "10.1.0.1/32"}, {}, "bound_cidrs", ["10.1.0.1/32"], ["10.1.0.1"]),
     "orphan": Case("create-orphan", {}, {}, "bound_cidrs", NETWORK, None),
     "no_parent": Case("create", {}, {"no_parent": True}, "bound_cidrs", NETWORK, None),
     "no_parent with a role": Case("create/job", {}, {"no_parent": True}, "orphan", off=True, on=False),
