@@ -258,7 +258,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
             "the username is not normalized: it has extra spaces, compatibility characters or control characters"
         )
     check_network(ctx, config.params)
-    person: Person | None = await ctx.compute(authenticate_user, config.directory, name, ctx.data["password"])
+    typed_name = ctx.fields["name"]
+    person: Person | None = await ctx.compute(authenticate_user, config.directory, typed_name, ctx.data["password"])
     if person is None:
         raise LoginRejected("the LDAP server rejected the username or password")
     if person.problem:
@@ -274,10 +275,13 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         other_name for other_name in dict.fromkeys((person.alias, *person.names)) if other_name and other_name != alias
     )
     groups = await record_groups(view, name, person, case_sensitive=case_sensitive)
-    login = await _login_of(view, config, ctx.fields["name"] if case_sensitive else name, groups, renewal_data)
+    login = await _login_of(view, config, typed_name if case_sensitive else name, groups, renewal_data)
     if ctx.like_vault:
-        names = {"name": login.alias, "rawUsername": ctx.fields["name"], "effectiveUsername": alias}
-        login = msgspec.structs.replace(login, alias_metadata=names)
+        names = {"name": login.alias, "rawUsername": typed_name, "effectiveUsername": alias}
+        renewal_data |= login.metadata  # a renewal needs the name under users/, not the typed one
+        login = msgspec.structs.replace(
+            login, alias_metadata=names, display_name=typed_name, metadata={"username": typed_name}
+        )
     return msgspec.structs.replace(login, alias=alias, other_aliases=others, known=renewal_data)
 
 

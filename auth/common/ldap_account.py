@@ -41,7 +41,7 @@ def name_patterns(user_filter: str, suffix: str = "") -> list[tuple[str, re.Patt
         return ".*".join(map(re.escape, text.lower().split("*")))
 
     return [
-        (attribute.lower(), re.compile(f"{pattern(before)}(.+?){pattern(suffix + after)}"))
+        (attribute.lower(), re.compile(f"{pattern(before)}(.+?){pattern(suffix + after)}", re.IGNORECASE | re.ASCII))
         for attribute, before, after in _USERNAME_TEST.findall(user_filter)
     ]
 
@@ -50,6 +50,14 @@ def candidate_names(attributes: Attributes, patterns: Sequence[tuple[str, re.Pat
     """List the user names, in lower case, with which a filter may find an entry."""
     matches = (pattern.fullmatch(value.lower()) for name, pattern in patterns for value in attributes.get(name, ()))
     return sorted({match[1] for match in matches if match})
+
+
+def spellings(
+    names: Sequence[str], attributes: Attributes, patterns: Sequence[tuple[str, re.Pattern[str]]]
+) -> list[str]:
+    """Return lower-case user names as the entry spells them. Some attributes, such as memberUid, are case-sensitive."""
+    matches = (pattern.fullmatch(value) for name, pattern in patterns for value in attributes.get(name, ()))
+    return sorted({match[1] for match in matches if match and match[1].lower() in names})
 
 
 def canonical_value(dn: str, attribute: str, attributes: Attributes) -> str:

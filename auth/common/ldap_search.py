@@ -248,8 +248,9 @@ def _query_with_failover(
 
 
 def _query_server(
-    ldap3: Any, directory: Directory, url: str, name: str, password: str | None, *, alias_only: bool
+    ldap3: Any, directory: Directory, url: str, typed_name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
+    name = typed_name.lower()
     with _connected(directory, url) as connection:
         entry = None
         if directory.searches:
@@ -276,7 +277,7 @@ def _query_server(
             if entry is None:
                 return None
         if entry is None:  # the name is part of the DN, so no other name leads to this entry
-            return Person(dn, _groups(ldap3, connection, directory, [name], dn))
+            return Person(dn, _groups(ldap3, connection, directory, [name, typed_name], dn))
         return _describe(ldap3, connection, directory, name, entry)
 
 
@@ -467,15 +468,17 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
         is_alias = candidate == person.alias.lower()
         return is_alias or not _belongs_to_another(ldap3, connection, directory, candidate, entry.dn)
 
-    candidates = dict.fromkeys((name, *ldap_account.candidate_names(entry.attributes, _name_patterns(directory))))
+    patterns = _name_patterns(directory)
+    candidates = dict.fromkeys((name, *ldap_account.candidate_names(entry.attributes, patterns)))
     names = tuple(filter(is_own, list(candidates)[:NAMES_MAX]))
+    spellings = ldap_account.spellings(names, entry.attributes, patterns)
     # Without binddn a login searches as the user and a renewal anonymously, so their results cannot be compared.
     with_password = directory.has_account and _search(
         connection, directory, entry.dn, "(userPassword=*)", ldap3.BASE, [ldap3.NO_ATTRIBUTES]
     )
     return msgspec.structs.replace(
         person,
-        groups=_groups(ldap3, connection, directory, [name, *names], entry.dn),
+        groups=_groups(ldap3, connection, directory, [name, *names, *spellings], entry.dn),
         names=names,
         disabled=ldap_account.is_disabled(entry.attributes),
         expires=ldap_account.expiry(entry.attributes),

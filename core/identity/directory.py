@@ -12,7 +12,7 @@ group-alias/<id>                     the ID of the alias's group
 group-alias-of/<accessor>/<hash>     the ID of the alias's group
 imported-mount/<accessor>            empty; the mount has entries in one of the next two indexes
 imported-entity/<accessor>/<hash>    the name of an entity alias from Vault, below the hash of its lower-case form
-imported-group/<accessor>/<hash>     the same for a group alias
+imported-group/<accessor>/<hash>     the same for a group alias, also for an LDAP group's that was written in Vault mode
 member/<group>/<entity>              empty; only for listing members, since the entity record is authoritative
 mfa                                  MFA methods and login enforcements (`mfa/settings.py`)
 factor/<entity>/<method>             an entity's MFA secret (`mfa/factors.py`)
@@ -255,7 +255,7 @@ class Directory:
     # --- aliases imported from Vault
 
     def ignore_case_of(self, kind: AliasKind, alias: Alias) -> None:
-        """Let logins match an imported alias in any letter case, as they did in Vault."""
+        """Let logins match an alias in any letter case, as in Vault."""
         self._view.put(f"imported-mount/{alias.mount_accessor}", b"")
         path = _alias_path(f"imported-{kind}", alias.mount_accessor, alias.name.lower())
         self._view.put(path, alias.name.encode(errors="surrogatepass"))

@@ -281,7 +281,8 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("no group alias has this id: omit id to create an alias")
     if not id_ and owner is not None and ctx.like_vault:
         raise AlreadyExists(f"{GROUP_ALIAS_TAKEN}: update the alias by its ID")
-    if accessor and fields.mounted(await alias_mounts(ctx, view), accessor) is None:
+    table = await alias_mounts(ctx, view)
+    if accessor and fields.mounted(table, accessor) is None:
         raise InvalidArgument("no mount has this accessor: see sys/auth", field="mount_accessor")
     canonical_id = ctx.data["canonical_id"]
     target = await groups.group(canonical_id) if canonical_id else owner
@@ -305,6 +306,8 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     alias = msgspec.structs.replace(
         alias, name=name or alias.name, mount_accessor=accessor or alias.mount_accessor, updated=ctx.now
     )
+    if ctx.vault_mode and _is_directory_group(table, alias):
+        groups.ignore_case_of("group", alias)
     if ctx.like_vault and target.alias is not None and msgspec.structs.replace(target.alias, updated=ctx.now) == alias:
         return Response()
     if owner is not None and owner.id != target.id:
@@ -312,6 +315,12 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     target = msgspec.structs.replace(target, alias=alias, updated=ctx.now, modify_index=_next_index(before))
     await groups.put_group(target, before)
     return Response(data={"id": alias.id, "canonical_id": target.id})
+
+
+def _is_directory_group(table: MountTable, alias: Alias) -> bool:
+    """Whether an alias names a group in LDAP, where names that differ only in letter case are the same."""
+    mounted = fields.mounted(table, alias.mount_accessor)
+    return mounted is not None and mounted[1].type in ("kerberos", "ldap")
 
 
 async def _delete_alias(ctx: HandlerContext, view: StorageView) -> Response:

@@ -64,7 +64,7 @@ def self_signed(folder: Path, name: str) -> tuple[Path, Path]:
     return certificate, key
 
 
-def _create_database(program: str, folder: Path, settings: str) -> None:
+def _create_database(program: str, folder: Path, settings: str, access: str) -> None:
     certificate, key = self_signed(folder, "IP:127.0.0.1")
     (folder / "data").mkdir()
     schemas = "\n".join(f"include {SCHEMA}/{name}.schema" for name in ("core", "cosine", "inetorgperson"))
@@ -79,7 +79,7 @@ database mdb
 suffix "{BASE}"
 directory {folder}/data
 access to attrs=userPassword by dn.subtree="{MANAGER}" write by self write by anonymous auth by * none
-access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by self read by * none
+access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by self read by * {access}
 """)
     subprocess.run(
         [program, "-T", "add", "-f", folder / "slapd.conf"],
@@ -91,11 +91,14 @@ access to * by dn.subtree="{MANAGER}" write by dn.exact="{SEARCHER}" read by sel
 
 
 @contextmanager
-def slapd(folder: Path, settings: str = "", ports: Sequence[int] = ()) -> Iterator[Slapd]:
-    """Run a server until the block ends, with the data of an earlier run. settings: global lines for slapd.conf."""
+def slapd(folder: Path, settings: str = "", ports: Sequence[int] = (), *, access: str = "none") -> Iterator[Slapd]:
+    """Run a server until the block ends, with the data of an earlier run.
+
+    settings: global lines for slapd.conf. access: what anybody may do with other entries, such as "read".
+    """
     program = require("slapd")
     if not (folder / "slapd.conf").exists():
-        _create_database(program, folder, settings)
+        _create_database(program, folder, settings, access)
     ports = ports or free_ports(2)
     plain, secure = (f"{kind}://127.0.0.1:{port}" for kind, port in zip(("ldap", "ldaps"), ports, strict=True))
     server = subprocess.Popen(

@@ -49,12 +49,12 @@ async def login(node: CoreNode, name: str, password: str | None = None) -> dict[
     return answer.auth
 
 
-async def test_group_and_user_mappings_grant_policies(directory: Slapd) -> None:
+async def test_group_and_user_mappings_grant_policies(directory: Slapd, vault_mode: bool) -> None:
     node = await node_with(searching(directory))
     ada, bob = await login(node, "Ada"), await login(node, "bob")
     assert ada["policies"] == ["default", "root-shell", "staff", "web"]
     assert bob["policies"] == ["default", "extra", "own", "staff"]
-    assert ada["metadata"] == {"username": "ada"}
+    assert ada["metadata"] == {"username": "Ada" if vault_mode else "ada"}
     await node.core.handle(node.request("update", "auth/token/renew-self", token=ada["client_token"]))
     await node.ask("delete", "auth/ldap/groups/ops")
     with pytest.raises(FailedPrecondition, match="log in again"):
