@@ -61,6 +61,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, Subject, check_records
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
+from holdfast.core.plugin.external_state import ExternalState, RotatedRecords
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, DisableRotation
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
@@ -69,7 +70,7 @@ from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, ROTATION_FIELDS, EnginePresentation
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
-from holdfast.core.plugin.side_effects import SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.proto.errors import FailedPrecondition
 
 _REJECTED = "invalid username or password, or login is not allowed from this address"
@@ -132,6 +133,21 @@ class LdapMethod:
 
     def __init__(self) -> None:
         self._threads = Threads()
+        bindpass = RotatedRecords(
+            path="config",
+            record_type=Config,
+            subject=lambda _name, _config: Subject.singleton(Kind.ROOT_CREDENTIAL, "config"),
+            password=lambda config: config.directory.bindpass,
+            pending=lambda config: config.directory.next_bindpass,
+            account=lambda config: config.directory.binddn,
+            adopt=_adopt_passwords,
+            verify=self._verify,
+        )
+        self.external_state = ExternalState(rotated=(bindpass,))
+
+    async def _verify(self, config: Config, until: Deadline) -> None:
+        if not config.directory.next_bindpass:  # otherwise either password may be in effect
+            await self._threads(try_directory, config.directory, until)
 
     @property
     def connection_probe(self) -> Probe:
@@ -222,6 +238,13 @@ class LdapMethod:
                 save(view, "config", config)
 
         return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
+
+
+async def _adopt_passwords(
+    _ctx: HandlerContext, view: StorageView, _name: str, stored: Config | None, newer: Config
+) -> None:
+    passwords = {"bindpass": newer.directory.bindpass, "next_bindpass": newer.directory.next_bindpass}
+    save(view, "config", _with_passwords(stored or newer, **passwords))
 
 
 def _with_passwords(config: Config, **passwords: str) -> Config:

@@ -52,6 +52,7 @@ from holdfast.core.policy.validation import validation_mounts
 from holdfast.core.quotas.engine import quota_mounts
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter
+from holdfast.core.restore.engine import RepairEngine
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.vault_mode.engine import vault_mode_mount
@@ -152,6 +153,7 @@ def build_router(
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
             *AttentionEngine(checks, intake.committer.gate, intake.runtime.on_inconsistent, plugins.fallbacks).mounts(),
+            *RepairEngine(checks.declarations, guards.check_side_effects, guards.role).mounts(),
             *DestinationsEngine(intake.node_id, plugins.destinations).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),
             *DryRunEngine(intake, router, policies, batch).mounts(),

@@ -53,6 +53,7 @@ from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
+from holdfast.core.restore.records import Declarations
 from holdfast.core.shares.limit import LimitState
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
@@ -117,6 +118,7 @@ from holdfast.server.sealing import Sealing
 from holdfast.server.service.members import MemberHealth
 from holdfast.server.service.metrics import ServiceCollector
 from holdfast.server.service.monitor import ServiceMonitor
+from holdfast.server.snapshots.comparison import SnapshotComparer
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
 from holdfast.server.sys.capacity import capacity_mount
@@ -378,6 +380,11 @@ class Node:
             barrier=self._barrier,
             check_disk_space=self._disk.check_here,
         )
+        comparer = SnapshotComparer(
+            Declarations(self._upkeep.engines, self._upkeep.methods),
+            lambda: Transaction(self._raft, self._barrier()),
+            runtime,
+        )
         self._restorer = Restorer(
             self._raft,
             self._consensus,
@@ -386,6 +393,7 @@ class Node:
             node_id=config.node_id,
             check_writes=self._replication.fence.check_writes,
             safety_copies=self._safety_copies,
+            compare=comparer.compare,
         )
         self._schedule: SnapshotSchedule | None = None
         if config.snapshots is not None:

@@ -252,6 +252,15 @@ class Transaction:
         self._rely_on(kept)
         return bool(kept.value)
 
+    async def get_in_clear(self, key: bytes) -> bytes | None:
+        """Return the committed value of an unencrypted record (`cluster_key`), or None. It is not a precondition."""
+        record = await self._reader.get(key)
+        return None if record is None else record.value
+
+    def delete_in_clear(self, key: bytes) -> None:
+        """Delete an unencrypted record (`cluster_key`), if it exists."""
+        self._write(key, None)
+
     async def read_uncached(self, at: Awaitable[T]) -> T:
         """Await a storage read that is left out of the cache's dependencies, because the caller repeats it on a cache
         hit.

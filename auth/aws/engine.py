@@ -124,6 +124,7 @@ class AwsMethod:
     kind = "auth"
 
     attention = (ROTATION.attention(),)
+    external_state = ROTATION.external_state("access_key", "secret_key")
     period_s = 60.0
 
     def __init__(self) -> None:

@@ -116,6 +116,9 @@ class AzureMethod:
     kind = "auth"
 
     attention = CHECKS
+    external_state = ROTATION.external_state(
+        "client_secret", "client_secret_key_id", "client_secret_expires", account=lambda config: config.client_id
+    )
     period_s = 60.0
     work_folders = (RETIRED_KEY,)
 

@@ -155,6 +155,9 @@ class GcpMethod:
     kind = "auth"
 
     attention = (ROTATION.attention(),)
+    external_state = ROTATION.external_state(
+        "credentials", account=lambda config: config.credentials.client_email if config.credentials else ""
+    )
     period_s = 60.0
     work_folders = (RETIRED_KEY,)
 

@@ -6,7 +6,7 @@ has the records of the cluster that saved it, such as its trusted members and it
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
@@ -47,15 +47,31 @@ def merge(spool: Spool, sha256: bytes, metadata: SnapshotMetadata, own: Records)
     Raises SnapshotDamaged and the errors of the spool.
     """
     spool.check_space_to_unpack(sha256)
-    survey = Survey()
-    for block in _blocks(spool.path(sha256), own):
-        survey.add(block)
     seal = decode_config(dict(own)[SEAL_KEY])
     metadata = replace(metadata, cluster_id=seal.cluster_id, cluster_name=seal.cluster_name, key_set=seal.set_id.hex())
+
+    def records() -> Iterator[tuple[bytes, bytes]]:
+        theirs = (record for record in read_records(spool.path(sha256)) if record[0] >= KeyClass.LOCAL.value)
+        return chain(own, theirs)
+
+    return write_file(spool, metadata, records)
+
+
+def read_records(path: Path) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the records of a snapshot file. Blocks."""
+    with path.open("rb") as file:
+        yield from SnapshotReader(file).records()
+
+
+def write_file(spool: Spool, metadata: SnapshotMetadata, records: Callable[[], Iterable[tuple[bytes, bytes]]]) -> bytes:
+    """Store a file with sorted records, which are read twice, and return its SHA-256. Blocks."""
+    survey = Survey()
+    for block in _blocks(records()):
+        survey.add(block)
     writer, incoming = SnapshotWriter(), spool.begin()
     try:
         incoming.write(writer.head(survey.applied_to(metadata)))
-        for block in _blocks(spool.path(sha256), own):
+        for block in _blocks(records()):
             incoming.write(writer.block(block.data))
         incoming.write(writer.end())
         return incoming.keep()
@@ -63,15 +79,13 @@ def merge(spool: Spool, sha256: bytes, metadata: SnapshotMetadata, own: Records)
         incoming.drop()
 
 
-def _blocks(path: Path, own: Records) -> Iterator[Block]:
+def _blocks(records: Iterable[tuple[bytes, bytes]]) -> Iterator[Block]:
     data, counts = bytearray(), dict.fromkeys(CLASSES.values(), 0)
-    with path.open("rb") as file:
-        theirs = (record for record in SnapshotReader(file).records() if record[0] >= KeyClass.LOCAL.value)
-        for key, value in chain(own, theirs):
-            data += encode_record(key, value)
-            counts[CLASSES[key[:1]]] += 1
-            if len(data) >= BLOCK_BYTES:
-                yield Block(bytes(data), counts)
-                data, counts = bytearray(), dict.fromkeys(counts, 0)
+    for key, value in records:
+        data += encode_record(key, value)
+        counts[CLASSES[key[:1]]] += 1
+        if len(data) >= BLOCK_BYTES:
+            yield Block(bytes(data), counts)
+            data, counts = bytearray(), dict.fromkeys(counts, 0)
     if data:
         yield Block(bytes(data), counts)

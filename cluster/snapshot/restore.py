@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 from collections.abc import Callable, Sequence
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 
@@ -30,6 +30,7 @@ from holdfast.cluster.seal.retained_keyrings import MARKER, MARKER_KEY, is_retai
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot import merge
+from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Compare, amend, mark_uncompared
 from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
@@ -38,7 +39,7 @@ from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, Snap
 from holdfast.storage import compatibility
 from holdfast.storage.batch import Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
-from holdfast.storage.keyring import split_link
+from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.keys import CLEAR_NAMES_END
 
 BARRIER_TIMEOUT_S = 10.0
@@ -94,6 +95,7 @@ class Restorer:
     """Runs snapshot restores on the leader, one at a time.
 
     check_writes: raises Unavailable on a replication primary that `stop-writes-after` has halted.
+    compare: finds what must be restored together with a snapshot.
     """
 
     def __init__(
@@ -106,6 +108,7 @@ class Restorer:
         node_id: str,
         check_writes: Callable[[], None] = lambda: None,
         safety_copies: SafetyCopies | None = None,
+        compare: Compare | None = None,
     ) -> None:
         self._raft = raft
         self._consensus = consensus
@@ -114,6 +117,7 @@ class Restorer:
         self._node_id = node_id
         self._check_writes = check_writes
         self._safety_copies = safety_copies
+        self._compare = compare
         self._lock = asyncio.Lock()
 
     async def restore(
@@ -145,7 +149,7 @@ class Restorer:
                 spool = self._distribution.spool
                 sha256 = await self._distribution.work(partial(merge.merge, spool, sha256, head.metadata, own))
             await self._distribution.prepare(sha256, [self._node_id if merged else holder])
-            prepared, unprepared = await self._prepare_members(sha256)
+            prepared, unprepared = await self._prepare_members(sha256, self._distribution.others())
             marker = await self._consensus.get(MARKER_KEY)
             plan = await self._plan(head, force=force)  # the keys may have been rotated meanwhile
             replace_keys = plan.replace_keys
@@ -163,7 +167,13 @@ class Restorer:
                     restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES
                 )
             restoration = with_copy_records(restoration, self._raft.state, head.seal, drill=drill)
-            index, safety_copy = await self._append(restoration, head, skip_safety_copy=skip_safety_copy)
+            async with self._raft.exclusive(timeout_s=BARRIER_TIMEOUT_S):  # no lease is issued after the comparison
+                restoration = await self._amend(restoration, head)
+                if restoration.sha256 != sha256:
+                    await self._distribution.prepare(restoration.sha256, [self._node_id])
+                    prepared, failed = await self._prepare_members(restoration.sha256, prepared[1:])
+                    unprepared += failed
+                index, safety_copy = await self._append(restoration, head, skip_safety_copy=skip_safety_copy)
             return Restored(
                 index,
                 head.metadata.index,
@@ -173,6 +183,40 @@ class Restorer:
                 in_drill(self._raft.state),
                 safety_copy,
             )
+
+    async def _amend(self, restoration: Restoration, head: Head) -> Restoration:
+        """Return a restore that keeps what is known about external systems, or records that it cannot."""
+        if self._compare is None:
+            return restoration
+        state = self._raft.state
+        spool = self._distribution.spool
+        amendments = Amendments({}, is_complete=False)
+        if (keyring := self._open_related_keyring(head)) is not None:
+            with closing(keyring):
+                barrier = None if restoration.replace_keys else self._seal.barrier
+                amendments = await self._compare(spool.path(restoration.sha256), keyring, barrier)
+        if amendments.records:
+            sha256 = await self._distribution.work(partial(amend, spool, restoration.sha256, amendments.records))
+            restoration = msgspec.structs.replace(restoration, sha256=sha256)
+        if amendments.is_complete and state.get(UNCOMPARED_KEY) is None:
+            return restoration
+        _log.warning("restore_not_compared")
+        can_mark = compatibility.applies_restore_overrides(state.feature_level)
+        return mark_uncompared(restoration, head.metadata) if can_mark else restoration
+
+    def _open_related_keyring(self, head: Head) -> Keyring | None:
+        """Return the snapshot's keyring, or None unless the snapshot is a state of the same data that can be read."""
+        (stored,) = self._raft.state.values([KEYRING_KEY])
+        assert stored is not None, "its keys were compared"
+        own = (head.keyring, *head.retained)
+        relinked = [split_link(stored)[0] + split_link(wrapped)[1] for wrapped in own]
+        for wrapped, *older in (own, relinked):
+            with suppress(Corruption):
+                keyring = self._seal.open_keyring(wrapped, older)
+                if self._seal.barrier.keyring.succeeds(keyring):
+                    return keyring
+                keyring.close()
+        return None
 
     async def _append(self, restoration: Restoration, head: Head, *, skip_safety_copy: bool) -> tuple[int, str]:
         """Save a safety copy and commit the RESTORE entry. Return the entry's index and the copy's description."""
@@ -318,9 +362,8 @@ class Restorer:
             return "the snapshot needs data keys that this cluster does not have"
         return ""
 
-    async def _prepare_members(self, sha256: bytes) -> tuple[list[str], list[str]]:
-        """Stage the file on every reachable member. Raise Unavailable unless a majority of the voters succeeds."""
-        members = self._distribution.others()
+    async def _prepare_members(self, sha256: bytes, members: Sequence[str]) -> tuple[list[str], list[str]]:
+        """Stage the file on other members. Raise Unavailable unless a majority of the voters succeeds."""
         outcomes = await asyncio.gather(*(self._prepare_one(member, sha256) for member in members))
         prepared = [self._node_id, *(member for member, done in zip(members, outcomes, strict=True) if done)]
         voters = _voters(self._consensus.status())

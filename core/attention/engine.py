@@ -19,7 +19,7 @@ from holdfast.core.attention.fallbacks import (
     ReadFallbacks,
     fallback_scans,
 )
-from holdfast.core.attention.scan import MountChecks, Scan, lease_scans
+from holdfast.core.attention.scan import MountChecks, Scan
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table
@@ -139,7 +139,7 @@ class _Page:
     async def _scans(self) -> AsyncGenerator[tuple[str, Scan], None]:
         """Yield each selected scan with its namespace, in the order of their cursors."""
         ctx = self._ctx
-        for scan in lease_scans(self._txn, ctx.now):
+        for scan in self._checks.cluster_scans(self._txn, ctx.now):
             yield "", scan
         system = AttentionContext(ctx.now, ctx.default_ttl_s or ctx.longest_ttl_s, ctx.longest_ttl_s)
         namespaces = await stored_namespaces(self._txn)

@@ -10,12 +10,14 @@ from functools import partial
 from holdfast.core.leases import store
 from holdfast.core.mounts import table
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, Operation, StorageView
 from holdfast.core.plugin.attention import GRACE, AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.bad_records import BadRecord, isolated
 from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.restore.records import PREFIX as RESTORE_PREFIX
+from holdfast.core.restore.records import Declarations
+from holdfast.core.restore.report import attention_checks, lease_subject
 from holdfast.proto.errors import Fatal, Unavailable
 from holdfast.storage.transaction import Transaction
 
@@ -84,11 +86,21 @@ class MountChecks:
     """The checks that the plugins declare."""
 
     def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine]) -> None:
+        self.declarations = Declarations(engines, methods)
         self._checks = {
             (kind, name): hooks.attention
             for kind, plugins in ((table.Kind.SECRET, engines), (table.Kind.AUTH, methods))
             for name, hooks in hooks_by_type(plugins).items()
         }
+
+    def cluster_scans(self, txn: Transaction, now: datetime) -> Sequence[Scan]:
+        """Return the scans for the overdue revocations of all namespaces, and for what a restore has left."""
+        checks = [
+            (store.LEASES_PREFIX, RecordCheck(index, partial(_inspect_lease, txn, index)))
+            for index in ("irrevocable/", "revoke/")
+        ]
+        checks += [(RESTORE_PREFIX, check) for check in attention_checks(self.declarations, txn)]
+        return [Scan(check, AttentionContext(now), prefix, "", number) for number, (prefix, check) in enumerate(checks)]
 
     def scans(self, system: AttentionContext, scope: Scope, path: str, mount: table.Mount) -> Sequence[Scan]:
         """Return the scans of a mount. system: has the system's TTLs."""
@@ -104,12 +116,6 @@ class MountChecks:
         ]
 
 
-def lease_scans(txn: Transaction, now: datetime) -> Sequence[Scan]:
-    """Return the scans for the overdue revocations of all namespaces."""
-    checks = [RecordCheck(index, partial(_inspect_lease, txn, index)) for index in ("irrevocable/", "revoke/")]
-    return [Scan(check, AttentionContext(now), store.LEASES_PREFIX, "", number) for number, check in enumerate(checks)]
-
-
 async def _inspect_lease(
     txn: Transaction, index: str, context: AttentionContext, view: StorageView, name: str
 ) -> AsyncIterator[Item]:
@@ -117,7 +123,6 @@ async def _inspect_lease(
     lease = None if lease_id is None else await store.load(view, lease_id)
     if lease is None or not (lease.tries or lease.due <= context.now - GRACE):
         return
-    folder = (await stored_namespaces(txn)).locate("", lease.id.rpartition("/")[0])
-    subject = Subject(Kind.LEASE, lease.id, (Operation.LIST, f"{folder.scope.path}sys/leases/lookup/{folder.path}/"))
+    subject = await lease_subject(txn, lease)
     due = lease.expires if lease.expires <= context.now else None  # the time of an early revocation is not stored
     yield Item(subject, Reason.NOT_REVOKED, due, lease.problem)

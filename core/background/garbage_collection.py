@@ -241,12 +241,17 @@ async def _names(txn: Transaction, path: str) -> list[str]:
 
 
 async def _mounts_below(txn: Transaction, prefix: str) -> list[str]:
-    """Return the UUIDs of a deleted namespace's mounts, including disabled ones, while its mount table exists."""
+    """Return the UUIDs of a deleted namespace's mounts, including disabled ones, while its mount table exists.
+
+    Storage that a restore has retained is in no table, and counts too.
+    """
+    stored = await _names(txn, f"{prefix}/{LOCAL_MOUNTS}")
     record = await txn.get(f"{prefix}/core/{MOUNTS_NAME}")
     if record is None:
-        return []
+        return stored
     table = MountTable.decode(record)
-    return [mount.uuid for mount in table.mounts.values()] + [gone.rpartition("/")[2] for gone in table.dropping]
+    disabled = (gone.rpartition("/")[2] for gone in table.dropping)
+    return list(dict.fromkeys((*table.by_uuid, *disabled, *stored)))
 
 
 async def _remove_mount_records(txn: Transaction, scope: Scope, prefix: str) -> int:

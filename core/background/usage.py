@@ -22,7 +22,7 @@ from holdfast.core.attention.fallbacks import (
     fallback_scans,
     read_own_fallbacks,
 )
-from holdfast.core.attention.scan import MountChecks, Scan, lease_scans
+from holdfast.core.attention.scan import MountChecks, Scan
 from holdfast.core.background.folder_cache import FolderCache
 from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.background.throttle import REST_S
@@ -136,7 +136,8 @@ class UsageSurvey:
         tables, reader = await self._index.tables(), _PacedReader(self._consensus)
         usage = Usage(namespaces=len(tables.scopes), leases=await self._count(reader, f"{LEASES_PREFIX}/mount"))
         system = AttentionContext(self._runtime.now(), self._default_ttl_s, self._longest_ttl_s)
-        await self._count_items(reader, "leases", lease_scans(Transaction(reader, self._barrier()), system.now), usage)
+        scans = self._checks.cluster_scans(Transaction(reader, self._barrier()), system.now)
+        await self._count_items(reader, "leases", scans, usage)
         fallbacks = await self._read_fallbacks("")
         scans = await fallback_scans(Transaction(reader, self._barrier()), system.now, fallbacks)
         await self._count_items(reader, "fallbacks", scans, usage)

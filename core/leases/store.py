@@ -70,11 +70,14 @@ async def read_index(view: StorageView, path: str) -> str | None:
 
 def add(view: StorageView, entry: LeaseEntry) -> None:
     """Store a new lease."""
-    name = entry.id.encode()
-    view.put(f"entry/{entry.id}", encode(entry))
-    view.put(_time_index_key(entry), name)
-    for index in _indexes(entry):
-        view.put(f"{index}/{entry.ref}", name)
+    for path, record in records_of(entry).items():
+        view.put(path, record)
+
+
+def records_of(entry: LeaseEntry) -> dict[str, bytes]:
+    """Return a lease's record and its index entries, by path."""
+    indexes = [_time_index_key(entry), *(f"{index}/{entry.ref}" for index in _indexes(entry))]
+    return {f"entry/{entry.id}": encode(entry), **dict.fromkeys(indexes, entry.id.encode())}
 
 
 def change(view: StorageView, before: LeaseEntry, after: LeaseEntry) -> None:

@@ -50,6 +50,7 @@ class Reason(enum.StrEnum):
     EXPIRED = enum.auto()
     EXPIRING = enum.auto()
     UNCHECKED = enum.auto()
+    RESTORED = enum.auto()
     FALLBACK = enum.auto()
 
 

@@ -18,7 +18,7 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.context import StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.view import View, transaction_of
@@ -70,9 +70,8 @@ async def retain(view: StorageView, path: str, **selector: str) -> None:
     records.save(view, _COUNTER, _Counter(deletions=number))
     view.put(retained, record)
     mount = view.prefix.rpartition("/")[2]
-    index = SHARED_INDEX if view.prefix.startswith("shared/") else LOCAL_INDEX
     retention = Retention(mount=mount, number=number, path=f"{view.prefix}/{retained}", selector=selector)
-    records.save(transaction_of(view), f"{index}/{mount}.{number}", retention)
+    records.save(transaction_of(view), _index_path(view, number), retention)
 
 
 async def find_for_revocation(
@@ -95,6 +94,25 @@ async def find_for_revocation(
     return next((version for version in reversed(versions) if address(version) == address(versions[0])), None)
 
 
+async def read_later_deletions(replaced: View, snapshot: View) -> dict[str, bytes]:
+    """Return a mount's deletions since a snapshot, by full path, for the leases that outlive a restore."""
+    numbers = range(await _count_deletions(snapshot) + 1, await _count_deletions(replaced) + 1)
+    txn = transaction_of(replaced)
+    paths = [f"{replaced.prefix}/{_COUNTER}"] if numbers else []
+    async for number in paced(numbers):
+        if retention := await records.find(txn, _index_path(replaced, number), Retention):
+            paths += [_index_path(replaced, number), retention.path]
+    return {path: record for path in paths if (record := await txn.get(path)) is not None}
+
+
+async def find_address(
+    context: LeaseContext, view: StorageView, path: str, kind: type[R], address: Callable[[R], str]
+) -> str | None:
+    """Return the address of the connection that `find_for_revocation` finds, or None."""
+    connection = await find_for_revocation(context, view, path, kind, address)
+    return None if connection is None else address(connection)
+
+
 async def diagnose(view: StorageView) -> AsyncIterator[Finding]:
     """Report the deleted connections that a mount still has."""
     for path in sorted({name.rpartition("/")[0] for name in await walk(view, _FOLDER, limit=_FINDINGS_MAX)}):
@@ -103,6 +121,11 @@ async def diagnose(view: StorageView) -> AsyncIterator[Finding]:
             "a deleted connection is retained, with its credentials, to revoke the leases that it issued",
             "revoke those leases in every cluster, or wait until they expire",
         )
+
+
+def _index_path(view: View, number: int) -> str:
+    index = SHARED_INDEX if view.prefix.startswith("shared/") else LOCAL_INDEX
+    return f"{index}/{view.prefix.rpartition('/')[2]}.{number}"
 
 
 async def _count_deletions(view: StorageView) -> int:

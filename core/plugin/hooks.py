@@ -13,6 +13,7 @@ from typing import Any, TypeVar, cast
 from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
@@ -71,6 +72,8 @@ class Hooks:
 
     attention: Sequence[RecordCheck] = ()
     """See `attention.py`."""
+    external_state: ExternalState = field(default_factory=ExternalState)
+    """See `external_state.py`."""
     connection_probe: Probe | None = None
     """See `probes.py`."""
     deferrable_folder: str = ""
@@ -87,6 +90,8 @@ def resolve_hooks(engine: Engine) -> Hooks:
     declared = {hook.name: getattr(engine, hook.name) for hook in fields(Hooks) if hasattr(engine, hook.name)}
     if not _are_checks(declared.get("attention")):  # an earlier plugin may use the name for something else
         declared.pop("attention", None)
+    if not isinstance(declared.get("external_state"), ExternalState):
+        declared.pop("external_state", None)
     declared["revokes_in_view"] = declared.get("revokes_in_view") is True
     declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
     return Hooks(**declared)

@@ -136,6 +136,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("kv", unmatched=_DELEGATES),
         Extension("network-rules", unmatched=_NEW_FEATURE),
         Extension("policy-validate", unmatched=_STATELESS),
+        Extension("restore-repair", unmatched=_NEW_FEATURE),
         Extension("rekey/recover", {"update": ["update /sys/rekey/init"]}),
         Extension("replication/dr/primary/config", {"update": ["update /sys/replication/dr/primary/enable"]}),
         Extension("replication/dr/unsent/{path...}", {"read": ["read /sys/raw/{path...}"]}, named_by="unsent"),

@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
@@ -49,6 +50,7 @@ from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffec
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.aws.attention import CHECKS
 from holdfast.engines.aws.client import AwsClient, StsRequest
+from holdfast.engines.aws.external_state import ROOT_KEY, find_server
 from holdfast.engines.aws.records import (
     ASSUMED,
     CONFIG,
@@ -139,6 +141,7 @@ class AwsEngine:
         self._roles = Roles(ROLES, Role)
         self._root = RootKey(self._cloud, self._threads)
         self._static = StaticRoles(self._cloud, self._threads)
+        self.external_state = ExternalState(rotated=(ROOT_KEY, self._static.rotated_records), find_server=find_server)
         self.attention = (self._static.attention, *CHECKS)
 
     def paths(self) -> Sequence[PathSpec]:

@@ -42,6 +42,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
     """Handles `static-roles` and `static-creds`."""
 
     period_s_min = 60
+    history_fields = ("before",)
 
     def __init__(self, cloud: AwsClient, threads: Threads) -> None:
         super().__init__(STATIC, StaticRole)

@@ -34,6 +34,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import INTEGER_MAX, OtherParameters
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -343,6 +344,9 @@ class DatabaseEngine:
         self._root = RootPassword(self._connections)
         self._static = StaticRoles(self._connections)
         self.connection_probe = Probe(_IMPORTED_CONFIG, self._probe)
+        self.external_state = ExternalState(
+            rotated=(self._root.rotated_records, self._static.rotated_records), find_server=_find_server
+        )
         self.attention = (
             self._static.attention,
             self._root.attention,
@@ -729,6 +733,17 @@ class DatabaseEngine:
         """Perform the next due rotation of a static role's password or a root password."""
         steps = {STATIC: self._static.rotate_if_due, CONFIG: self._root.run_step}
         return await do_next_due(context, view, steps, _find_connection_name)
+
+
+async def _find_server(context: LeaseContext, view: StorageView) -> str | None:
+    """Return the lease's server. Statements that are too long for a lease count too, because only its role has them."""
+    private = context.private
+    path = f"{CONFIG}/{private['db_name']}"
+    address = await deleted_connections.find_address(context, view, path, Config, lambda config: config.address)
+    if address is None or not private.get("has_long_statements"):
+        return address
+    role = await find(view, ROLES, private["role"], Role) or await find(view, DELETED_ROLES, private["role"], Role)
+    return "\n".join((address, *(role.revocation_statements if role else ())))
 
 
 async def _find_connection_name(view: StorageView, folder: str, name: str) -> str:

@@ -19,6 +19,7 @@ class RootPassword:
         self.run_step = self._rotation.run_step
         self.adopt = self._rotation.adopt
         self.attention = self._rotation.attention()
+        self.rotated_records = self._rotation.rotated_records(lambda config: config.username, connections.verify)
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the password of a connection."""

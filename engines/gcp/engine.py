@@ -43,6 +43,7 @@ from holdfast.engines.gcp.attention import CHECKS
 from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
+from holdfast.engines.gcp.external_state import EXTERNAL_STATE
 from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
 from holdfast.engines.gcp.records import (
     CONFIG,
@@ -120,6 +121,7 @@ class GcpEngine:
         main_list="roleset",
     )
     attention = CHECKS
+    external_state = EXTERNAL_STATE
     sole_routes = (
         "config",
         "config/rotate-root",

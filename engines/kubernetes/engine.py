@@ -31,6 +31,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -135,6 +136,10 @@ class _Roles(Folder[Role]):
 _ROLES = _Roles("roles", Role)
 
 
+async def _find_server(context: LeaseContext, view: StorageView) -> str | None:
+    return await deleted_connections.find_address(context, view, CONFIG, Config, lambda config: config.kubernetes_host)
+
+
 class KubernetesEngine:
     """The Kubernetes secrets engine. All persistent state is in the storage view."""
 
@@ -146,6 +151,7 @@ class KubernetesEngine:
             *masked("service_account_token"),
         )
     )
+    external_state = ExternalState(find_server=_find_server)
     attention = (check_trusted(CONFIG, Config, lambda config: config.kubernetes_ca_cert),)
     sole_routes = ("check", "config", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields = _IMPORTED_LEASE

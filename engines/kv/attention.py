@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject
+from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.records import find
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.kv.rotation.state import FOLDER, Rotation, load_rotation
@@ -57,3 +58,14 @@ def _due(rotation: Rotation) -> datetime | None:
     """Return when the rotation or its next step is due. A missed window remains due."""
     times = [time for time in (rotation.next(now=0), rotation.due) if time]
     return datetime.fromtimestamp(min(times), UTC) if times else None
+
+
+ROTATED_SECRETS = RotatedRecords(
+    path=f"{FOLDER}/",
+    record_type=Rotation,
+    subject=lambda _secret_id, rotation: _subject(rotation.path),
+    password=lambda rotation: str(rotation.rotated or ""),
+    pending=lambda rotation: rotation.version_id,
+    rotated_at=lambda rotation: rotation.rotated,
+)
+"""Lets a restore report the secrets that a rotator has changed since the snapshot."""

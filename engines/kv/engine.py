@@ -22,11 +22,12 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
-from holdfast.engines.kv.attention import has_expiry, inspect_rotation, inspect_secret
+from holdfast.engines.kv.attention import ROTATED_SECRETS, has_expiry, inspect_rotation, inspect_secret
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.batch_reads import read_batch
@@ -115,6 +116,7 @@ class KvEngine:
     """
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
+    external_state = ExternalState(rotated=(ROTATED_SECRETS,))
     attention = (
         RecordCheck("rotation/", inspect_rotation),
         RecordCheck(

@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
@@ -58,6 +59,7 @@ from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.library import Libraries
 from holdfast.engines.ldap.records import (
     CONFIG,
+    LENT,
     ROLES,
     ROOT,
     STATIC,
@@ -130,6 +132,10 @@ class LdapEngine:
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)
         self.connection_probe = Probe(parameters(Config), self._probe)
+        root = self._root.rotated_records(lambda config: config.binddn, self._check_login, CONFIG)
+        self.external_state = ExternalState(
+            rotated=(root, self._static.rotated_records), find_server=_find_server, lease_folders=(LENT,)
+        )
         self.attention = (
             self._static.attention,
             self._root.attention(CONFIG),
@@ -219,6 +225,9 @@ class LdapEngine:
         warnings = insecure.accept(config.risks())
         save(view, f"{CONFIG}/{ROOT}", config)
         return Response(warnings=warnings)
+
+    async def _check_login(self, config: Config, until: Deadline) -> None:
+        await self._threads(self._directory.run, config, (), until)  # without steps, it only binds
 
     async def _probe(self, ctx: HandlerContext, view: StorageView, until: Deadline) -> None:
         await self.write_config(ctx, view)
@@ -330,6 +339,10 @@ class LdapEngine:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or the root password."""
         return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
+
+
+async def _find_server(context: LeaseContext, view: StorageView) -> str | None:
+    return await deleted_connections.find_address(context, view, f"{CONFIG}/{ROOT}", Config, lambda config: config.url)
 
 
 def _create_account(

@@ -46,6 +46,8 @@ _PARAMETERS: Mapping[str, Field] = {
 class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     """Handles `static-role`, `static-cred` and `rotate-role`."""
 
+    history_fields = ("last_password",)
+
     def __init__(self, directory: LdapClient, threads: Threads, name: str) -> None:
         super().__init__(STATIC, StaticRole, name, tree=True)
         self._directory = directory

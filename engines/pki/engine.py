@@ -24,6 +24,7 @@ from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import with_effects
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
@@ -124,6 +125,7 @@ class PkiEngine:
         "tidy-status",
     )
     attention = CHECKS
+    external_state = ExternalState(lease_records=lambda private: (f"certs/{private['serial']}",))
     period_s = 30.0
     work_folders = ("",)
     revokes_in_view = True

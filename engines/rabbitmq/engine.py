@@ -31,6 +31,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
+from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials import usernames
@@ -123,12 +124,18 @@ class _Roles(Folder[Role]):
 _ROLES = _Roles("roles", Role)
 
 
+async def _find_server(_context: LeaseContext, view: StorageView) -> str | None:
+    connection = await find(view, CONNECTION, Connection)
+    return None if connection is None else connection.connection_uri
+
+
 class RabbitmqEngine:
     """The RabbitMQ secrets engine. All persistent state is in the storage view."""
 
     type = "rabbitmq"
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
     presentation = EnginePresentation(response_fields=(*unmasked("username"), *masked("password")))
+    external_state = ExternalState(find_server=_find_server)
     attention = (check_trusted(CONNECTION, Connection, lambda stored: stored.certificate, "config/connection"),)
     sole_routes = ("config/connection", "config/lease", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields: Mapping[str, Field] = {"username": Text("The name of the dynamic user.", required=True)}

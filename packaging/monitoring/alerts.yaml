@@ -256,6 +256,13 @@ groups:
         annotations:
           summary: "Revocations are failing, so credentials may still work. Run holdfast operator attention."
           runbook: docs/concepts/leases.md#failed-revocations
+      - alert: HoldfastRestoreNotRepaired
+        expr: max by (job) (holdfast_attention_items{reason="restored"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "External systems may differ from a restored snapshot. Run holdfast operator raft snapshot repair."
+          runbook: docs/operations/restore-repair.md
       - alert: HoldfastLeasesNotRevoked
         expr: max by (job) (holdfast_lease_revocation_overdue_seconds > 600 or holdfast_leases_irrevocable > 0)
         for: 5m

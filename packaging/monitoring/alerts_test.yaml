@@ -182,3 +182,11 @@ tests:
       - *quiet
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="HoldfastCredentialsExpiring"}', value: 1}]}
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastRevocationsFailing"}', value: 1}]}
+
+  - name: a restore is not repaired
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_attention_items{job="h", kind="lease", reason="restored"}', values: "0x9 2x30"}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastRestoreNotRepaired"}', value: 1}]}

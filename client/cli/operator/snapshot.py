@@ -11,6 +11,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, pass_app, yes_option
 from holdfast.client.cli.errors import Declined
+from holdfast.client.cli.operator.restore_repair import repair
 from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
 from holdfast.client.cli.output import pairs, table, timestamp
 from holdfast.client.snapshot_files import SnapshotInfo, inspect
@@ -136,6 +137,7 @@ def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy:
     app.show({"data": asdict(done) | {"file": str(file)}}, lambda: _outcome(done))
 
 
+snapshot.add_command(repair)
 snapshot.add_command(safety_copy)
 
 
@@ -160,6 +162,11 @@ def _outcome(done: RestoredState) -> str:
         lines.append("Every node is sealed. Unseal it with `holdfast operator unseal` and the snapshot's shares.")
     if done.drill:
         lines.append("The cluster is in a drill, and does not act as production: see `holdfast operator drill-state`.")
+    else:
+        lines.append(
+            "External systems still have the credentials that were issued or rotated after the snapshot: run"
+            " `holdfast operator raft snapshot repair`."
+        )
     if done.safety_copy:
         lines.append(done.safety_copy)
     return "\n".join(lines)

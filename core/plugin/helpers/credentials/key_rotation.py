@@ -20,6 +20,7 @@ import structlog
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.external_state import ExternalState, RotatedRecords, adopt_fields
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.plugin.side_effects import (
@@ -89,6 +90,18 @@ class KeyRotation(Generic[C]):
             return context.check_rotation(subject, datetime.fromtimestamp(retired.due, UTC), retired.problem)
 
         return check_records(_PATH, _Retired, inspect)
+
+    def external_state(self, *fields: str, account: Callable[[C], str] = lambda _config: "") -> ExternalState:
+        """Describe the key for a restore. fields: those that a rotation changes."""
+        key = RotatedRecords(
+            path=self.path,
+            record_type=self.kind,
+            subject=lambda _name, _config: Subject.singleton(Kind.ROOT_CREDENTIAL, self.path),
+            password=self.key_id,
+            account=account,
+            adopt=adopt_fields(self.path, *fields),
+        )
+        return ExternalState(rotated=(key,))
 
     async def _rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         config, retired = await find(view, self.path, self.kind), await find(view, _PATH, _Retired)

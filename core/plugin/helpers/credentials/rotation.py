@@ -16,6 +16,7 @@ import structlog
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.effects import Effect
+from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.helpers.credentials import schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -251,6 +252,30 @@ class RootRotation(Generic[R]):
         if config.next_password:
             view.put(due_at(now, self.folder, name), b"")
 
+    def rotated_records(
+        self, account: Callable[[R], str], verify: Callable[[R, Deadline], Awaitable[None]], api_path: str = ""
+    ) -> RotatedRecords[R]:
+        """Describe the root credentials for a restore. api_path: as for `attention`."""
+
+        async def adopt(ctx: HandlerContext, view: StorageView, name: str, stored: R | None, newer: R) -> None:
+            self.adopt(view, name, with_fields(stored, newer, "password", "next_password"), ctx.now.timestamp())
+
+        return RotatedRecords(
+            path=f"{self.folder}/",
+            record_type=self.kind,
+            subject=lambda name, _config: self._subject(name, api_path),
+            password=lambda config: config.password,
+            pending=lambda config: config.next_password,
+            account=account,
+            adopt=adopt,
+            verify=verify,
+        )
+
+    def _subject(self, name: str, api_path: str) -> Subject:
+        if api_path:
+            return Subject.singleton(Kind.ROOT_CREDENTIAL, api_path)
+        return Subject.listed(Kind.ROOT_CREDENTIAL, f"{self.folder}/{name}")
+
     def attention(self, api_path: str = "") -> RecordCheck:
         """Return the check for unfinished rotations. api_path: that of a mount's only root credentials."""
 
@@ -258,7 +283,7 @@ class RootRotation(Generic[R]):
             path = f"{self.folder}/{name}"
             config = await find(view, path, self.kind)
             if config is not None and config.next_password:
-                subject = (Subject.singleton if api_path else Subject.listed)(Kind.ROOT_CREDENTIAL, api_path or path)
+                subject = self._subject(name, api_path)
                 error = await find_last_error(view, context.now.timestamp(), self.folder, name)
                 yield Item(subject, Reason.NOT_ROTATED, last_error=error, detail="the rotation is unfinished")
 

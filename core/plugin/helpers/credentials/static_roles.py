@@ -11,6 +11,7 @@ import msgspec
 
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, PathSpec, StorageView
+from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.credentials import schedule
@@ -40,12 +41,44 @@ class StaticRoles(Folder[R], Generic[R, S]):
     """
 
     period_s_min = 5
+    history_fields: tuple[str, ...] = ()
+    """The fields in which a role remembers its previous password."""
 
     def __init__(self, path: str, kind: type[R], name: str = "Name of the role.", *, tree: bool = False) -> None:
         super().__init__(path, kind, "static role", name, tree=tree)
         self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt, self._destination)
         self.run_step = self._rotation.run_step
         self.attention = check_records(f"{path}/", kind, self._inspect)
+        self.rotated_records = RotatedRecords(
+            path=f"{path}/",
+            record_type=kind,
+            subject=lambda name, _role: Subject.listed(Kind.STATIC_ROLE, f"{path}/{name}"),
+            password=lambda role: role.password,
+            pending=lambda role: role.next_password,
+            account=self._account,
+            rotated_at=lambda role: role.rotated,
+            adopt=self._adopt_newer,
+            rotate=self._rotate_soon,
+        )
+
+    async def _adopt_newer(self, ctx: HandlerContext, view: StorageView, name: str, stored: R | None, newer: R) -> None:
+        """Store the password from before a restore, and set it again: the restored role may have reapplied its own."""
+        now = ctx.now.timestamp()
+        role = with_fields(stored, newer, "password", "rotated", *self.history_fields)
+        if not role.next_password or role.intended <= newer.intended:  # no rotation has begun since the restore
+            role = with_fields(role, newer, "next_password", "intended")
+            role = msgspec.structs.replace(role, reapply_at=now, due=now, tries=0, problem="")
+        elif role.tries:
+            role = msgspec.structs.replace(role, due=now)
+        if stored is None:
+            await self._system(view, role)  # raises if the role's connection is missing
+        await manage(view, self._account(role), f"{self.path}/{name}")
+        self._rotation.schedule(view, name, stored, role, now)
+
+    async def _rotate_soon(self, ctx: HandlerContext, view: StorageView, name: str, role: R) -> None:
+        password = role.next_password or await self._new(ctx, await self._system(view, role))
+        intended = msgspec.structs.replace(role, next_password=password)
+        self._rotation.adopt(view, name, role, intended, ctx.now.timestamp())
 
     def _inspect(self, context: AttentionContext, name: str, role: R) -> list[Item]:
         """Report a rotation that has failed or is late. One that missed its window is late until the next succeeds."""

@@ -10,6 +10,7 @@ const REASONS = {
   expired: { tone: "danger", label: "Expired" },
   expiring: { tone: "warning", label: "Expiring" },
   fallback: { tone: "danger", label: "Fallback in use" },
+  restored: { tone: "danger", label: "Not repaired after a restore" },
   unchecked: { tone: "warning", label: "Not checked" },
 } as const;
 

@@ -1,0 +1,55 @@
+"""Changes that are restored together with a snapshot, because they describe external systems (`core/restore`)."""
+
+from __future__ import annotations
+
+import heapq
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
+from holdfast.cluster.snapshot.merge import read_records, write_file
+from holdfast.cluster.snapshot.spool import Spool
+from holdfast.proto.snapshot_file import SnapshotMetadata, SnapshotReader
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.batch import Put
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.keys import cluster_key
+
+UNCOMPARED_KEY = cluster_key("uncompared")
+"""Exists after a restore that could not compare the states, and holds the snapshot's time. It is not encrypted, because
+the leader may lack the snapshot's keys."""
+
+
+class Amendments(NamedTuple):
+    """The result of comparing a snapshot with the current state."""
+
+    records: Mapping[bytes, bytes | None]
+    """Encrypted records by key; None deletes."""
+    is_complete: bool
+
+
+Compare = Callable[[Path, Keyring, Barrier | None], Awaitable[Amendments]]
+"""Takes a snapshot file, its keyring, and the barrier for the amendments unless that keyring is restored too."""
+
+
+def amend(spool: Spool, sha256: bytes, changes: Mapping[bytes, bytes | None]) -> bytes:
+    """Store a changed copy of a stored file, and return its SHA-256. Blocks. Raises like `merge`."""
+    spool.check_space_to_unpack(sha256)
+    added = sorted((key, value) for key, value in changes.items() if value is not None)
+
+    def records() -> Iterator[tuple[bytes, bytes]]:
+        unchanged = (record for record in read_records(spool.path(sha256)) if record[0] not in changes)
+        yield from heapq.merge(unchanged, added)
+
+    with spool.path(sha256).open("rb") as file:
+        metadata = SnapshotReader(file).metadata
+    return write_file(spool, metadata, records)
+
+
+def mark_uncompared(restoration: Restoration, snapshot: SnapshotMetadata) -> Restoration:
+    """Return a restore that also stores UNCOMPARED_KEY. It needs feature level 2."""
+    overrides = (*restoration.overrides, Put(UNCOMPARED_KEY, snapshot.created.encode()))
+    return msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)

@@ -1,0 +1,79 @@
+"""Lets a plugin say which of its records describe an external system, so that a restore does not forget their changes.
+
+A plugin declares `external_state`. Its leases survive a restore without that. See `core/restore/DESIGN.md`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Generic, TypeVar
+
+import msgspec
+
+from holdfast.core.plugin.attention import Subject
+from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.records import save
+from holdfast.core.plugin.side_effects import Deadline
+
+R = TypeVar("R", bound=Any)
+
+Adopt = Callable[[HandlerContext, StorageView, str, R | None, R], Awaitable[None]]
+"""Stores the password of a newer record. It takes the record's name, the stored record if any, and the newer one."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class RotatedRecords(Generic[R]):
+    """Records that hold the password or key of an external account."""
+
+    path: str
+    """The storage path of one record or, if it ends in "/", of a folder with records at any depth."""
+    record_type: type[R]
+    subject: Callable[[str, R], Subject]
+    """Takes a record's name within the folder, or "" for a single record."""
+    password: Callable[[R], str]
+    """Returns a value that every rotation changes; empty if there is no password."""
+    pending: Callable[[R], str] = lambda _record: ""
+    """Returns the password of an unfinished rotation."""
+    account: Callable[[R], str] = lambda _record: ""
+    """Identifies the account. A password is never given to the record of another."""
+    rotated_at: Callable[[R], float] = lambda _record: 0
+    """Returns when the password was set, or 0 if that is not stored."""
+    adopt: Adopt[R] | None = None
+    verify: Callable[[R, Deadline], Awaitable[None]] | None = None
+    """Logs in with a record. Raises NothingDone or a HoldfastError."""
+    rotate: Callable[[HandlerContext, StorageView, str, R], Awaitable[None]] | None = None
+    """Schedules an immediate rotation, if that does not need the account's current password."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ExternalState:
+    """What a restore must know about a plugin's storage."""
+
+    rotated: Sequence[RotatedRecords[Any]] = ()
+    find_server: Callable[[LeaseContext, StorageView], Awaitable[str | None]] | None = None
+    """Identifies the server at which a view would revoke a lease; None if it has no such connection.
+
+    Without it, any difference between two views counts as another server.
+    """
+    lease_folders: Sequence[str] = ()
+    """The folders whose records the revocations in any cluster need."""
+    lease_records: Callable[[Mapping[str, Any]], Sequence[str]] | None = None
+    """Returns the paths that the revocation of one lease needs, given its private data."""
+
+
+def with_fields(stored: R | None, newer: R, *names: str) -> R:
+    """Return the stored record with some fields of a newer one or, if there is none, the newer one."""
+    if stored is None:
+        return newer
+    return msgspec.structs.replace(stored, **{name: getattr(newer, name) for name in names})
+
+
+def adopt_fields(path: str, *names: str) -> Adopt[Any]:
+    """Return an `adopt` that copies these fields. path: as in `RotatedRecords`."""
+
+    async def adopt(_ctx: HandlerContext, view: StorageView, name: str, stored: Any, newer: Any) -> None:
+        save(view, path + name, with_fields(stored, newer, *names))
+
+    return adopt

@@ -1,0 +1,303 @@
+"""Compares a snapshot with the state that it replaces, and returns the records to restore together with it."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import contextmanager
+from datetime import datetime
+from typing import Any
+from uuid import UUID
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from holdfast.common import json_codec
+from holdfast.core.leases import revocation_jobs, store
+from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.mounts.table import BINARY_TYPE, Kind, find_mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.plugin import attention, deleted_connections, records
+from holdfast.core.plugin.external_state import RotatedRecords
+from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.restore.records import (
+    COPIES,
+    LEASES,
+    MOUNTS,
+    PASSWORDS,
+    PREFIX,
+    ROOTS,
+    ChangedPassword,
+    Declarations,
+    MountRef,
+    RetainedMount,
+    fingerprint,
+)
+from holdfast.proto.errors import FailedPrecondition, Sealed
+from holdfast.storage.paths import local_path
+from holdfast.storage.transaction import Transaction
+
+ADDED_BYTES_MAX = 256 * 1024 * 1024
+"""The limit on the added records, which the leader holds in memory."""
+
+Begin = Callable[[], Transaction]
+"""Begins a transaction on one of the states. Each is used briefly, because it retains what it reads."""
+
+log = structlog.stdlib.get_logger(__name__)
+
+
+class Comparison:
+    """One comparison. Neither state may change meanwhile."""
+
+    def __init__(
+        self,
+        plugins: Declarations,
+        *,
+        replaced: Begin,
+        snapshot: Begin,
+        now: datetime,
+        random_bytes: Callable[[int], bytes],
+    ) -> None:
+        self.writes: dict[str, bytes | None] = {}
+        """The changes to the snapshot, by storage path; None deletes."""
+        self.is_complete = True
+        self._plugins = plugins
+        self._replaced = replaced
+        self._snapshot = snapshot
+        self._now = now
+        self._random_bytes = random_bytes
+        self._added_bytes = 0
+        self._restored_mounts: dict[str, MountRef] = {}
+        self._retained: dict[str, MountRef] = {}
+        """Where the replaced storage of a mount is retained, by its own prefix."""
+        self._is_unchanged: dict[str, bool] = {}
+
+    async def run(self) -> None:
+        """Fill `writes`. Raises only Sealed."""
+        with self._tolerating_errors():
+            self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
+            mounts: dict[str, MountRef] = {}
+            with self._tolerating_errors():
+                async for mount in _mounts(self._replaced()):
+                    mounts[mount.prefix] = mount
+            mounts |= self._restored_mounts
+            await self._compare_passwords(mounts)
+            async for _, retained in self._load_folder(self._replaced, MOUNTS, RetainedMount):
+                mounts.setdefault(retained.mount.prefix, retained.mount)
+            async for mount in paced(mounts.values()):
+                with self._tolerating_errors():
+                    await self._keep_revocable(mount)
+            async for lease_id in scan_tree(self._replaced(), f"{LEASES_PREFIX}/entry"):
+                with self._tolerating_errors():
+                    await self._keep_lease(lease_id)
+
+    @contextmanager
+    def _tolerating_errors(self) -> Iterator[None]:
+        """Skip what cannot be compared, because damage may be the reason for the restore."""
+        try:
+            yield
+        except Sealed:
+            raise
+        except Exception as error:  # noqa: BLE001  (a plugin may raise anything, and its message may contain secrets)
+            if self.is_complete:
+                log.warning("restore_comparison_incomplete", problem=type(error).__name__)
+            self.is_complete = False
+
+    def _add(self, added: dict[str, bytes]) -> None:
+        """Add all of these records, or none."""
+        size = sum(len(path) + len(value) for path, value in added.items())
+        if self._added_bytes + size > ADDED_BYTES_MAX:
+            raise FailedPrecondition("too much has changed since the snapshot")
+        self._added_bytes += size
+        self.writes.update(added)
+
+    async def _load_folder(self, state: Begin, folder: str, record_type: type[Any]) -> AsyncIterator[tuple[str, Any]]:
+        """Yield the paths and the records that an earlier restore left in a folder."""
+        async for name in scan_tree(state(), f"{PREFIX}/{folder}"):
+            path = f"{PREFIX}/{folder}/{name}"
+            record = None
+            with self._tolerating_errors():
+                record = await records.find(state(), path, record_type)
+            if record is not None:
+                yield path, record
+
+    # Passwords
+
+    async def _compare_passwords(self, mounts: dict[str, MountRef]) -> None:
+        # What an earlier restore left unrepaired is newer than the records of the same state.
+        known = await self._accounts(self._replaced, mounts) | await self._open_changes(self._replaced)
+        restored = await self._accounts(self._snapshot, self._restored_mounts)
+        for path, change in (await self._open_changes(self._snapshot)).items():
+            known.setdefault(path, change)
+            self.writes[path] = None
+        async for path, change in paced((restored | known).items()):
+            with self._tolerating_errors():
+                await self._compare_password(
+                    path, replace(change, newer=change.newer if path in known else None), restored.get(path)
+                )
+
+    async def _compare_password(self, path: str, change: ChangedPassword, restored: ChangedPassword | None) -> None:
+        declared = self._plugins.find(change)
+        if declared is None:
+            raise FailedPrecondition("this node lacks the plugin")
+        if not _is_outdated(declared, None if restored is None else restored.newer, change.newer):
+            return
+        change = replace(change, restored=None)
+        if mount := self._restored_mounts.get(change.mount.prefix):
+            stored = await records.find(self._snapshot(), change.path, declared.record_type)
+            change = replace(change, mount=mount, restored=fingerprint(declared, stored))
+        self._add({path: msgspec.msgpack.encode(change)})
+
+    async def _open_changes(self, state: Begin) -> dict[str, ChangedPassword]:
+        changes = {}
+        for folder in (ROOTS, PASSWORDS):
+            async for path, change in self._load_folder(state, folder, ChangedPassword):
+                with self._tolerating_errors():
+                    if await self._plugins.is_open(state(), change):
+                        changes[path] = change
+        return changes
+
+    async def _accounts(self, state: Begin, mounts: dict[str, MountRef]) -> dict[str, ChangedPassword]:
+        """Return the accounts that have a password in a state, by the path at which a change would be stored."""
+        accounts: dict[str, ChangedPassword] = {}
+        async for mount in paced(mounts.values()):
+            for declared in self._plugins.hooks(mount).external_state.rotated:
+                async for name in record_names(state(), mount, declared):
+                    with self._tolerating_errors():
+                        accounts |= await _load_account(state(), mount, declared, name)
+        return accounts
+
+    # Leases
+
+    async def _keep_revocable(self, mount: MountRef) -> None:
+        """Keep what a mount's leases need. Those of performance secondaries are unknown, and outlive the restore."""
+        if not self._plugins.revokes_externally(mount):
+            return
+        if mount.prefix not in self._restored_mounts:
+            await self._retain(mount)
+            return
+        for folder in self._plugins.hooks(mount).external_state.lease_folders:
+            prefix = f"{mount.prefix}/{folder}"
+            self._add(_below(prefix, await _read_tree(self._replaced, prefix)))
+        deletions = await deleted_connections.read_later_deletions(
+            self._replaced().view(mount.prefix), self._snapshot().view(mount.prefix)
+        )
+        self._add(deletions)
+
+    async def _keep_lease(self, lease_id: str) -> None:
+        if await self._snapshot().probe(f"{LEASES_PREFIX}/entry/{lease_id}"):
+            return
+        lease = await store.load(self._replaced().view(LEASES_PREFIX), lease_id)
+        assert lease is not None, "it was listed"
+        mount = MountRef(prefix=lease.mount_view, kind=Kind.SECRET, type=lease.mount_type, path=lease.mount_path)
+        lease_records = self._plugins.hooks(mount).external_state.lease_records
+        if self._plugins.revokes_externally(mount):
+            if not await self._snapshot_can_revoke(mount, lease):
+                retained = await self._retain(mount)
+                lease = replace(lease, mount=retained.uuid, mount_view=retained.prefix)
+        elif lease_records is None or mount.prefix not in self._restored_mounts:
+            return
+        for name in lease_records(json_codec.loads(lease.private)) if lease_records else ():
+            if (record := await self._replaced().get(f"{mount.prefix}/{name}")) is not None:
+                self._add({f"{lease.mount_view}/{name}": record})
+        generation = await revocation_jobs.generation(self._snapshot().view(LEASES_PREFIX))
+        lease = replace(lease, generation=generation, renewable=False)
+        self._add(
+            _below(LEASES_PREFIX, store.records_of(lease)) | {f"{PREFIX}/{LEASES}/{lease.ref}": lease.id.encode()}
+        )
+
+    async def _snapshot_can_revoke(self, mount: MountRef, lease: LeaseEntry) -> bool:
+        """Return whether the restored mount reaches the lease's server. Another server would report success too."""
+        if mount.prefix not in self._restored_mounts:
+            return False
+        if mount.type == BINARY_TYPE:  # its process has only the mount's own storage
+            return True
+        find_server = self._plugins.hooks(mount).external_state.find_server
+        if find_server is None:
+            if mount.prefix not in self._is_unchanged:
+                replaced = await _read_mount(self._replaced, mount)
+                self._is_unchanged[mount.prefix] = replaced == await _read_mount(self._snapshot, mount)
+            return self._is_unchanged[mount.prefix]
+        context = LeaseContext(lease.id, json_codec.loads(lease.private), lease.issued, self._now, self._random_bytes)
+        server = await find_server(context, self._replaced().view(mount.prefix))
+        return server is None or server == await find_server(context, self._snapshot().view(mount.prefix))
+
+    async def _retain(self, mount: MountRef) -> MountRef:
+        """Keep a mount's replaced storage: in its place if that is free, and otherwise as a copy with another UUID."""
+        if mount.prefix in self._retained:
+            return self._retained[mount.prefix]
+        retained = mount
+        if mount.prefix in self._restored_mounts:
+            retained = replace(mount, prefix=f"{PREFIX}/{COPIES}/{UUID(bytes=self._random_bytes(16), version=4)}")
+        local, own = await _read_mount(self._replaced, mount)
+        note = {f"{PREFIX}/{MOUNTS}/{retained.uuid}": msgspec.msgpack.encode(RetainedMount(mount=retained))}
+        self._add(_below(local_path(retained.prefix), local) | _below(retained.prefix, own) | note)
+        self._retained[mount.prefix] = retained
+        return retained
+
+
+async def record_names(txn: Transaction, mount: MountRef, declared: RotatedRecords[Any]) -> AsyncIterator[str]:
+    """Yield the names of a mount's records of one kind."""
+    if declared.path.endswith("/"):
+        async for name in scan_tree(txn.view(mount.prefix), declared.path):
+            yield name
+    elif await txn.probe(f"{mount.prefix}/{declared.path}"):
+        yield ""
+
+
+async def _mounts(txn: Transaction) -> AsyncIterator[MountRef]:
+    async for scope in paced((await stored_namespaces(txn)).scopes()):
+        table = await find_mount_table(txn, scope)
+        for path, mount in () if table is None else table.mounts.items():
+            yield MountRef(prefix=mount.records(scope), kind=mount.kind, type=mount.type, path=scope.path + path)
+
+
+async def _load_account(
+    txn: Transaction, mount: MountRef, declared: RotatedRecords[Any], name: str
+) -> dict[str, ChangedPassword]:
+    path = f"{mount.prefix}/{declared.path}{name}"
+    encoded = await txn.get(path)
+    record = records.decoded(declared.record_type, encoded)
+    if not (declared.password(record) or declared.pending(record)):
+        return {}
+    subject = declared.subject(name, record)
+    folder = ROOTS if subject.kind is attention.Kind.ROOT_CREDENTIAL else PASSWORDS
+    # The account can contain a password, so the digest, which clients see, is salted with an encrypted name.
+    digest = hashlib.sha256(txn.physical(path) + declared.account(record).encode()).hexdigest()[:32]
+    change = ChangedPassword(mount=mount, folder=declared.path, name=name, subject=subject, newer=encoded)
+    return {f"{PREFIX}/{folder}/{digest}": change}
+
+
+def _is_outdated(declared: RotatedRecords[Any], restored: bytes | None, known: bytes | None) -> bool:
+    """Return whether the snapshot may lack the password of an account, given its record in each state."""
+    if restored is None or known is None:
+        return restored != known
+    old = records.decoded(declared.record_type, restored)
+    new = records.decoded(declared.record_type, known)
+    if 0 < declared.rotated_at(new) < declared.rotated_at(old):
+        return False  # the snapshot is the later state
+    return declared.password(new) != declared.password(old) or declared.pending(new) not in ("", declared.pending(old))
+
+
+async def _read_mount(state: Begin, mount: MountRef) -> tuple[dict[str, bytes], dict[str, bytes]]:
+    """Return the records of a mount's `local_storage` and of its view."""
+    return await _read_tree(state, local_path(mount.prefix)), await _read_tree(state, mount.prefix)
+
+
+async def _read_tree(state: Begin, prefix: str) -> dict[str, bytes]:
+    tree = {}
+    size = 0
+    async for name in scan_tree(state(), prefix):
+        tree[name] = await state().get(f"{prefix}/{name}") or b""
+        size += len(name) + len(tree[name])
+        if size > ADDED_BYTES_MAX:
+            raise FailedPrecondition("the mount is too large to be retained")
+    return tree
+
+
+def _below(prefix: str, tree: dict[str, bytes]) -> dict[str, bytes]:
+    return {f"{prefix}/{name}": record for name, record in tree.items()}

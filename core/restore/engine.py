@@ -1,0 +1,232 @@
+"""`sys/restore-repair`: lists what a restore left to be repaired, and repairs or dismisses these findings.
+
+A finding is deleted in the write that repairs it, so a request can be repeated or interrupted.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any
+
+from msgspec.structs import replace
+
+from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY
+from holdfast.core.background.garbage_collection import remove_below
+from holdfast.core.imports.state import check_activated
+from holdfast.core.leases.engine_calls import LeaseHooks
+from holdfast.core.leases.expiration import any_left
+from holdfast.core.leases.synchronous import claim, revoke_now
+from holdfast.core.mounts.router import SystemMount
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
+from holdfast.core.namespaces.table import stored_namespaces
+from holdfast.core.outbound.caller import calling_for
+from holdfast.core.pipeline.follow_up import Commit
+from holdfast.core.pipeline.role import ClusterRole
+from holdfast.core.plugin import (
+    Boolean,
+    HandlerContext,
+    Operation,
+    OperationSpec,
+    PathSpec,
+    Response,
+    StorageView,
+    Text,
+    Texts,
+    records,
+)
+from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.policy.passwords import generate_password
+from holdfast.core.restore.records import FOLDERS, LEASES, MOUNTS, PREFIX, ChangedPassword, Declarations, RetainedMount
+from holdfast.core.restore.report import UNCOMPARED, Action, load_finding, load_lease
+from holdfast.core.shares.queue import Tenant
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Sealed, Unavailable
+from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
+
+_PAGE = 200
+_BATCH_MAX = 100
+_TIMEOUT_S = 8.0
+
+
+class RepairEngine:
+    """Serves `sys/restore-repair` in the root namespace, for all namespaces."""
+
+    type = "restore-repair"
+    help = "The credentials that were issued, and the passwords that were rotated, after a restored snapshot."
+    sole_routes = ("",)
+
+    def __init__(
+        self, plugins: Declarations, check_side_effects: Callable[[], None], role: Callable[[], ClusterRole]
+    ) -> None:
+        self._role = role
+        self._plugins = plugins
+        self._check_side_effects = check_side_effects
+
+    def mounts(self) -> Sequence[SystemMount]:
+        """Return the system mount."""
+        return [SystemMount("sys/restore-repair/", self, PREFIX)]
+
+    def paths(self) -> Sequence[PathSpec]:
+        after = {"after": Text("The `next` of the previous response. Repeat until that is empty.")}
+        selection = {
+            "ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX),
+            "dismiss": Boolean("Delete the findings without repairing them. Not for leases and retained settings."),
+        }
+        operations = {
+            Operation.READ: OperationSpec(self._list, "List the findings, and the IDs of obsolete ones.", after),
+            Operation.UPDATE: OperationSpec(
+                self._update, "Repair findings. There is a warning for each that remains.", selection, serialize=False
+            ),
+        }
+        return (PathSpec("", operations, self.help, sudo=True, tree=True),)
+
+    async def _list(self, ctx: HandlerContext, txn: StorageView) -> Response:
+        assert isinstance(txn, Transaction)
+        ids = await _page(txn, ctx.data["after"])
+        cursor = ids[-1] if len(ids) == _PAGE else ""
+        if not cursor and await txn.get_in_clear(UNCOMPARED_KEY) is not None:
+            ids.append(UNCOMPARED)
+        findings = []
+        obsolete = []
+        async for finding_id in paced(ids):
+            if finding := await txn.unchecked(load_finding(self._plugins, txn, finding_id)):
+                fields = {"path": finding.subject.path, "kind": finding.subject.kind.value, "detail": finding.detail}
+                findings.append({"id": finding_id, "action": finding.action.value, **fields})
+            else:
+                obsolete.append(finding_id)
+        return Response(data={"findings": findings, "obsolete": obsolete, "next": cursor})
+
+    async def _update(self, ctx: HandlerContext, txn: StorageView) -> Response:
+        assert isinstance(txn, Transaction)
+        ids = ctx.data["ids"] or ()
+        folders = {finding_id: _folder_of(finding_id, "ids") for finding_id in ids if finding_id != UNCOMPARED}
+        if ctx.data["dismiss"]:
+            if {LEASES, MOUNTS}.intersection(folders.values()):
+                raise InvalidArgument(
+                    "a lease or its retained settings cannot be dismissed: repair them, or force the revocation",
+                    field="ids",
+                )
+            for finding_id in ids:
+                _delete(txn, finding_id)
+            return Response()
+        await check_activated(txn)
+        self._check_side_effects()
+        leases = [finding_id for finding_id in ids if folders.get(finding_id) == LEASES]
+
+        async def finish(commit: Commit) -> Sequence[str]:
+            warnings: list[str] = []
+            for finding_id in ids:
+                if finding_id not in leases:
+                    warnings += await commit(partial(self._repair, ctx, finding_id))
+            return [*warnings, *await self._revoke(ctx, leases, commit)] if leases else warnings
+
+        return Response(follow_up=finish)
+
+    async def _revoke(self, ctx: HandlerContext, ids: Sequence[str], commit: Commit) -> Sequence[str]:
+        hooks = LeaseHooks(self._plugins.engines, ctx.random_bytes, self._check_side_effects)
+
+        async def mark(txn: Transaction) -> list[str]:
+            lease_ids = [lease.id for finding_id in ids if (lease := await load_lease(txn, finding_id))]
+            await claim(hooks, txn, lease_ids, ctx.now)
+            return lease_ids
+
+        async def attempt(lease_ids: Sequence[str], txn: Transaction) -> list[str]:
+            problems = await revoke_now(hooks, txn, lease_ids, ctx.now, timeout_s=_TIMEOUT_S)
+            for finding_id in ids:
+                if await load_lease(txn, finding_id) is None:
+                    _delete(txn, finding_id)
+            return [f"{lease_id} remains: its revocation failed ({problem})" for lease_id, problem in problems.items()]
+
+        return await commit(partial(attempt, await commit(mark)))
+
+    async def _repair(self, ctx: HandlerContext, finding_id: str, txn: Transaction) -> Sequence[str]:
+        """Repair one finding other than a lease, or return a warning."""
+        await check_activated(txn)
+        finding = await load_finding(self._plugins, txn, finding_id)
+        if finding is None:
+            _delete(txn, finding_id)
+            return ()
+        if finding.action is Action.MANUAL:
+            return (f"{finding.subject.path} remains: {finding.detail}",)
+        before = txn.savepoint()
+        try:
+            if finding.action is Action.REMOVE:
+                await self._remove_mount(txn, finding_id)
+            else:
+                await self._repair_password(ctx, txn, finding_id)
+        except (Sealed, Fatal):
+            raise
+        except (HoldfastError, NothingDone) as error:
+            txn.roll_back(before)
+            cause = error.error if isinstance(error, NothingDone) else error
+            return (f"{finding.subject.path} remains: {cause.message}",)
+        _delete(txn, finding_id)
+        return ()
+
+    async def _repair_password(self, ctx: HandlerContext, txn: Transaction, finding_id: str) -> None:
+        change = await records.find(txn, f"{PREFIX}/{finding_id}", ChangedPassword)
+        assert change is not None
+        declared = self._plugins.find(change)
+        assert declared is not None
+        place = (await stored_namespaces(txn)).locate("", change.mount.path)
+        ctx = replace(ctx, make_password=partial(generate_password, txn, place.scope, ctx.random_bytes))
+        view = txn.view(change.mount.prefix)
+        stored: Any = await records.find(txn, change.path, declared.record_type)
+        newer = records.decoded(declared.record_type, change.newer)
+        if newer is not None and declared.adopt is not None:
+            await declared.adopt(ctx, view, change.name, stored, newer)
+        elif declared.rotate is not None:
+            await declared.rotate(ctx, view, change.name, stored)
+        if declared.verify is None:
+            return
+        repaired = await records.find(txn, change.path, declared.record_type)
+        try:
+            async with asyncio.timeout(_TIMEOUT_S):
+                with calling_for(change.mount.uuid, Tenant(place.scope.path, place.path), _TIMEOUT_S):
+                    await declared.verify(repaired, Deadline(_TIMEOUT_S))
+        except TimeoutError:
+            raise Unavailable("the login timed out: check that the server is responding") from None
+
+    async def _remove_mount(self, txn: Transaction, finding_id: str) -> None:
+        """Treat retained storage as a disabled mount's: every cluster revokes its leases, and it is then deleted."""
+        retained = await records.find(txn, f"{PREFIX}/{finding_id}", RetainedMount)
+        assert retained is not None
+        prefix = retained.mount.prefix
+        if self._role().primary is not None and not prefix.startswith(PREFIX):
+            return  # the primary may have that mount, and a secondary removes its records by itself otherwise
+        if self._role().primary is not None:  # a secondary does not collect what the mount table lists
+            if await any_left(txn, f"mount/{retained.mount.uuid}"):
+                raise FailedPrecondition("its leases are not revoked yet")
+            await remove_below(txn, prefix, LIST_LIMIT_MAX)
+            return
+        table = await mount_table(txn, ROOT)  # its own namespace may not exist
+        if prefix not in table.dropping:
+            txn.put(ROOT.shared(MOUNTS_NAME), MountTable(table.mounts, (*table.dropping, prefix)).encode())
+
+
+def _delete(txn: Transaction, finding_id: str) -> None:
+    if finding_id == UNCOMPARED:
+        txn.delete_in_clear(UNCOMPARED_KEY)
+    else:
+        txn.delete(f"{PREFIX}/{finding_id}")
+
+
+def _folder_of(finding_id: str, field: str) -> str:
+    folder, _, name = finding_id.partition("/")
+    if folder not in FOLDERS or not name or "/" in name:
+        raise InvalidArgument(f"{field} must come from the list: read sys/restore-repair", field=field)
+    return folder
+
+
+async def _page(txn: Transaction, after: str) -> list[str]:
+    ids: list[str] = []
+    cursor = after.partition("/")[2]
+    for folder in FOLDERS[FOLDERS.index(_folder_of(after, "after")) if after else 0 :]:
+        if len(ids) < _PAGE:
+            names = await txn.list(f"{PREFIX}/{folder}", after=cursor, limit=_PAGE - len(ids))
+            ids += [f"{folder}/{name}" for name in names]
+        cursor = ""
+    return ids

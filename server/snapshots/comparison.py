@@ -1,0 +1,51 @@
+"""Runs the comparison of `core/restore` on a snapshot file and this node's state."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.snapshot.amendments import Amendments
+from holdfast.core.plugin.names import paced
+from holdfast.core.restore.comparison import Comparison
+from holdfast.core.restore.records import Declarations
+from holdfast.proto.errors import Unavailable
+from holdfast.server.snapshots.indexed_file import IndexedFile
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.keyring import Keyring
+from holdfast.storage.transaction import Transaction
+
+
+class SnapshotComparer:
+    """Compares snapshot files with the current state, on which `begin` begins a transaction."""
+
+    def __init__(self, plugins: Declarations, begin: Callable[[], Transaction], runtime: Runtime) -> None:
+        self._plugins = plugins
+        self._begin = begin
+        self._runtime = runtime
+
+    async def compare(self, path: Path, keyring: Keyring, barrier: Barrier | None) -> Amendments:
+        """Implements `amendments.Compare`."""
+        try:
+            file = await asyncio.to_thread(IndexedFile, path)
+        except OSError as error:
+            raise Unavailable(
+                f"{path} cannot be read ({error.strerror}); nothing was changed: check the disk"
+            ) from error
+        decrypting = Barrier(keyring, self._runtime.random_bytes)
+        encrypting = barrier or decrypting
+        comparison = Comparison(
+            self._plugins,
+            replaced=self._begin,
+            snapshot=lambda: Transaction(file, decrypting),
+            now=self._runtime.now(),
+            random_bytes=self._runtime.random_bytes,
+        )
+        await comparison.run()
+        records = {}
+        async for name, value in paced(comparison.writes.items()):
+            key = encrypting.physical(name)
+            records[key] = None if value is None else encrypting.encrypt(key, value)
+        return Amendments(records, comparison.is_complete)
