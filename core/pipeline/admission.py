@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.error_details import DENIED_BY_POLICIES
 from holdfast.core import tokens
 from holdfast.core.binary.translation import PLUGIN_AUTH
 from holdfast.core.drill import check_not_drill
@@ -280,7 +281,7 @@ class Admission:
             route = self._routed(target)
         except HoldfastError:
             return target  # `route` reports it, if the caller is authorized
-        place = await locate_credential(txn, route, target.namespace_path, token.scope)
+        place = await locate_credential(txn, route, target.namespace_path, token.scope, self.runtime.now())
         if place.scope == target.namespace_path.scope:
             return target
         namespaces = await stored_namespaces(txn)
@@ -419,8 +420,8 @@ class Admission:
         outcome = await evaluator.evaluate(found, access, target.call.request.operation)
         if outcome.is_denied and not outcome.is_denied_elsewhere:
             if await self._vault_mode_would_grant(evaluator, found, access):
-                raise PermissionDenied(f"{_NOT_ALLOWED}. {_GRANTED_IN_VAULT_MODE}")
-            raise PermissionDenied(_NOT_ALLOWED)
+                raise PermissionDenied(f"{_NOT_ALLOWED}. {_GRANTED_IN_VAULT_MODE}", details=DENIED_BY_POLICIES)
+            raise PermissionDenied(_NOT_ALLOWED, details=DENIED_BY_POLICIES)
         if outcome.decisions:
             self.decision_cache.on_authorized(token, self.runtime.now())
             if target.vault_mode:
@@ -449,7 +450,7 @@ class Admission:
         outcome = await evaluator.evaluate(found if spec is not None and spec.delegates else None, access)
         target.call.trail.note_grant(access.operation)
         if outcome.is_denied:
-            raise PermissionDenied(_NOT_ALLOWED)
+            raise PermissionDenied(_NOT_ALLOWED, details=DENIED_BY_POLICIES)
         if outcome.decisions:
             self.decision_cache.on_authorized(token, self.runtime.now())
             target.call.trail.note_grant(access.operation, outcome.decision, token.scope.id)
@@ -594,7 +595,7 @@ class Admission:
         access = access_request(request, place.path, operation, self.runtime.now())
         outcome = await evaluator.evaluate(found if isinstance(found, MatchedPath) else None, access)
         if not outcome.decisions or (outcome.is_denied and not outcome.is_denied_elsewhere):
-            raise PermissionDenied(_NOT_ALLOWED)
+            raise PermissionDenied(_NOT_ALLOWED, details=DENIED_BY_POLICIES)
         if isinstance(found, HoldfastError):
             raise found
         await self.contexts.effects.enforce(target, found, outcome)

@@ -7,6 +7,7 @@ as if it had been sent there. A handler therefore looks only in its own namespac
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 
 from holdfast.core.leases.resolution import scope_of_lease
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix
@@ -34,7 +35,9 @@ CREDENTIAL_ROUTES: Mapping[tuple[str, str], str] = {
 """The parameter or capture that names the credential, by endpoint."""
 
 
-async def locate_credential(txn: Transaction, route: Route, requested: NamespacePath, caller: Scope) -> NamespacePath:
+async def locate_credential(
+    txn: Transaction, route: Route, requested: NamespacePath, caller: Scope, now: datetime
+) -> NamespacePath:
     """Return where to serve a request on one of CREDENTIAL_ROUTES. Raises PermissionDenied.
 
     caller: the calling token's namespace, which contains the result.
@@ -48,9 +51,9 @@ async def locate_credential(txn: Transaction, route: Route, requested: Namespace
         if is_token_prefix(inner.path):
             return NamespacePath(inner.scope, route.mount_path + route.path.removesuffix(credential) + inner.path)
     if name == "token":
-        search = scope_of_token(txn, credential, requested=requested.scope, caller=caller)
+        search = scope_of_token(txn, credential, requested=requested.scope, caller=caller, now=now)
     elif name == "accessor":
-        search = scope_of_accessor(txn, credential, requested=requested.scope, caller=caller)
+        search = scope_of_accessor(txn, credential, requested=requested.scope, caller=caller, now=now)
     else:
         search = scope_of_lease(txn, credential, requested=requested.scope, caller=caller)
     # A credential never changes its namespace, so the search adds no preconditions.

@@ -498,7 +498,7 @@ async def _holder_by_accessor(ctx: HandlerContext, view: StorageView) -> _Policy
 
 async def _holder(ctx: HandlerContext, view: StorageView, result: AuthenticatedToken | None) -> _PolicyHolder:
     if result is None:
-        raise NotFound("no such token: it does not exist, has expired or was revoked")
+        raise NotFound("no such token in this namespace: it has expired or was revoked, or its namespace must be named")
     return await _load_holder(view, ctx.scope, result.entry.policies, result.entry.entity_id)
 
 

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Any
 
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.names import paced
 from holdfast.core.tokens import global_store, store
-from holdfast.proto.errors import PermissionDenied
+from holdfast.core.tokens.batch import BATCH_PREFIX
+from holdfast.proto.errors import NotFound, PermissionDenied
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
 
@@ -24,12 +27,16 @@ class TokenName(Text):
         return text.removeprefix("\ufeff").strip() or text  # an empty token can mean the caller's own
 
 
-async def scope_of_token(txn: Transaction, token: str, *, requested: Scope, caller: Scope) -> Scope:
-    """Return the namespace in which a token authenticates.
+async def scope_of_token(txn: Transaction, token: str, *, requested: Scope, caller: Scope, now: datetime) -> Scope:
+    """Return the namespace in which a token authenticates; the requested one if it is invalid and names no other.
 
     Raises PermissionDenied, without reading any token, if that is outside the caller's namespace.
     """
     scope = (await stored_namespaces(txn)).scope_of_token(token)
+    if scope.is_root and caller.is_root and not requested.is_root and not token.startswith(BATCH_PREFIX):
+        mounted = (await mount_table(txn, scope)).auth_uuids
+        found = await store.by_token(txn.view(store.tokens_prefix(scope)), token, now=now, mounted=mounted)
+        return requested if found is None else scope
     if caller.contains(scope):
         return scope
     names_deleted_namespace = scope.is_root and token.count(".") > 1
@@ -41,14 +48,18 @@ async def scope_of_token(txn: Transaction, token: str, *, requested: Scope, call
     )
 
 
-async def scope_of_accessor(txn: Transaction, accessor: str, *, requested: Scope, caller: Scope) -> Scope:
-    """Return the namespace that has an accessor, at or below the caller's; the requested one if there is none."""
+async def scope_of_accessor(
+    txn: Transaction, accessor: str, *, requested: Scope, caller: Scope, now: datetime
+) -> Scope:
+    """Return the namespace of the valid token with an accessor, at or below the caller's; else the requested one."""
     fallback = requested
     async for scope in paced((await stored_namespaces(txn)).subtree(caller, first=requested)):
         view = await global_store.find_store(txn, scope, accessor)
         try:
             if await store.has_accessor(view, accessor):
-                return scope
-        except BadRecord:
+                mounted = (await mount_table(txn, scope)).auth_uuids
+                if await store.by_accessor(view, accessor, now=now, mounted=mounted):
+                    return scope
+        except (BadRecord, NotFound):
             fallback = scope  # the token may be there, so the request fails there unless another namespace has it
     return fallback

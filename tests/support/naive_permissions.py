@@ -29,6 +29,7 @@ Rules = list[dict[str, Any]]
 
 Records = dict[str, dict[str, Any]]
 
+_REVOCATIONS = ("auth/token/revoke", "auth/token/revoke-orphan", "auth/token/revoke-accessor")
 _MOUNT_LIST = "sys/internal/ui/mounts"
 """Reading it needs no grant and consumes no use."""
 
@@ -179,6 +180,8 @@ class Gate:
         if found is None or refusal is not None:  # an unauthorized caller does not learn the reason
             self.check_allowed(who, space, operation, path, data)
             raise refusal or AssertionError
+        if path in _REVOCATIONS and (home := self.home_of(who, space, data)) is not space:
+            return self._ask(who, home, operation, path, data, missing=False)
         if operation == found.imports and not data:
             raise (FailedPrecondition if "root" in who.policies else PermissionDenied)("no import is in progress")
         if operation in ("create", "update"):
@@ -190,6 +193,19 @@ class Gate:
         if found.canonical:
             self.check_canonical(who, space, path, "update", found.canonical, data, only_exceptions=True)
         return found.operations["update" if operation == "create" else operation]()
+
+    def home_of(self, who: Token, space: Space, data: dict[str, Any]) -> Space:
+        """Return the namespace that serves the revocation of a token or an accessor."""
+        if "token" not in data:
+            reached = (token for token in self.tokens if token.space.path.startswith(who.space.path))
+            return next((t.space for t in reached if t.accessor == data.get("accessor") and self.lives(t)), space)
+        token = next((token for token in self.tokens if token.text == data["token"]), None)
+        if token is not None and token.space.gone:
+            return self.spaces[""] if token.batch and not who.space.path else space
+        home = self.spaces[""] if token is None else token.space
+        if not home.path.startswith(who.space.path):
+            raise PermissionDenied("a token that is not below the caller's namespace")
+        return home if token is not None and (home.path or token.batch or self.lives(token)) else space
 
     def locate(self, header: str, path: str) -> tuple[Space, str, bool]:
         """Return a request's namespace, the path within it, and whether it named a missing namespace."""

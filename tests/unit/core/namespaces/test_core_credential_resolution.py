@@ -289,6 +289,15 @@ async def test_token_of_a_deleted_namespace_is_already_revoked() -> None:
     assert (await send(node, "http", caller, "team/", "auth/token/revoke", token)).status == 204
 
 
+async def test_token_that_names_no_namespace_needs_the_right_in_the_root_only_while_it_is_valid() -> None:
+    node = await create_node()
+    token = (await issue(node, "custom", "")).value
+    revoke = partial(send, node, "http", await create_caller(node, "", "team/*"), "team/", "auth/token/revoke", token)
+    assert (await revoke()).status == 403
+    node.time += 3600
+    assert (await revoke()).status == 204
+
+
 @pytest.mark.vault_mode(True)
 async def test_blank_token_does_not_mean_the_calling_token() -> None:
     node = await CoreNode().bootstrap()

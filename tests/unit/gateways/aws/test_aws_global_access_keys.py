@@ -123,6 +123,20 @@ async def test_key_needs_sudo_and_feature_level() -> None:
 
 
 @virtual
+async def test_lagging_secondary_revokes_a_key_of_a_child_namespace() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", "sys/namespaces/team")
+        secondary.disconnect(primary)
+        key = await primary.ask("update", PATH, GLOBAL, namespace="team")
+        with pytest.raises(Unavailable):
+            await secondary.ask("update", "auth/token/revoke-accessor", {"accessor": f" {key['accessor']}"})
+        secondary.reconnect(primary)
+        await secondary.catch_up(primary)
+        await secondary.ask("update", "auth/token/revoke-accessor", {"accessor": key["accessor"]})
+        assert not await renews(primary, key)
+
+
+@virtual
 async def test_cut_off_secondary_revokes_its_own_keys_by_prefix() -> None:
     async with primary_and_secondary() as (primary, secondary):
         key = await primary.ask("update", PATH, GLOBAL)
