@@ -42,9 +42,9 @@ RIGHTS: Sequence[Change] = (
     ),
     Change(
         "trailing slash",
-        "A read or deletion of `secret/data/app/` applies to `secret/data/app`.",
+        "A read, write or deletion of `secret/data/app/` applies to `secret/data/app`.",
         "In KV and the cubbyhole it names a folder: the rule `secret/data/app/*` applies, a read gets 404, and a"
-        " deletion does nothing.",
+        " deletion does nothing. A write gets 400, unless the mount has `trim_request_trailing_slashes`.",
     ),
     Change(
         "HEAD requests",
