@@ -170,7 +170,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         f"/{tenant}"
     ):  # all tenants share the signing keys
         raise LoginRejected("the tid or iss claim names another tenant")
-    groups = claims.groups(wanted, jwt_claims) or ()
+    groups = claims.groups(wanted, jwt_claims)
     metadata = {"role": name, "oid": str(jwt_claims.get("oid", "")), **_resource(jwt_claims)}
     renewal_data = {
         _TENANT: stored.tenant_id.lower(),

@@ -115,6 +115,10 @@ def observe(api):
     group = api("POST", "identity/group", {"name": "team", "type": "external", "policies": ["by-group"]})["data"]["id"]
     accessor = api("GET", "sys/auth")["data"]["a/"]["accessor"]
     api("POST", "identity/group-alias", {"name": "team", "mount_accessor": accessor, "canonical_id": group})
+    former = {"username": "former", "password": "right"}
+    for groups, expected in (({"groups": "team"}, ["by-group"]), ({}, [])):
+        api("POST", "auth/a/users/former", {"password": "right", **groups})
+        assert (api("POST", "auth/a/login", former)["auth"].get("identity_policies") or []) == expected
     step("POST", "auth/a/users/ann", {"password": "right", "policies": "p", "groups": "team", "ttl": 300})
     for _ in range(7):  # Vault locks out only the users of userpass, approle and ldap
         step("POST", "auth/a/login", {"username": "ann", "password": "wrong"}, token="")
