@@ -74,6 +74,15 @@ def userinfo_roles(survey: Survey) -> Findings:
                 yield f"{path}: {', '.join(claims)}"
 
 
+def fetched_keys(survey: Survey) -> Findings:
+    """Find the auth methods that fetch their signing keys."""
+    for mount in survey.mounts("auth/jwt", "auth/oidc"):
+        config = survey.read(f"{mount.path}config")
+        if any(config.get(name) for name in ("jwks_url", "jwks_pairs", "oidc_discovery_url")):
+            yield mount.path
+    yield from (mount.path for mount in survey.mounts("auth/azure", "auth/gcp"))
+
+
 def token_cidrs(survey: Survey) -> Findings:
     """Find the roles and policies that create tokens without their creator's CIDRs."""
     yield from (path for path, role in roles(survey, "auth/token") if role and not role.get("token_bound_cidrs"))

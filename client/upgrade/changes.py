@@ -32,6 +32,7 @@ PRECONDITIONS = (
 
 CHANGES: Mapping[str, Sequence[Change]] = {
     "0.5.0": (
+        Change("credentials of other namespaces", _CLIENTS),
         Change(
             "external groups",
             access_checks.logins_without_groups,
@@ -65,6 +66,21 @@ CHANGES: Mapping[str, Sequence[Change]] = {
             in_vault_mode(checks.policies("mixed_case")),
             "These rules no longer need a grant of the lowercase path: remove those that must not apply.",
         ),
+        Change("sys/capabilities", _CLIENTS),
+        Change(
+            "rejected renewal checks",
+            checks.mounts("auth/ldap", "auth/kerberos", "auth/aws", "auth/gcp"),
+            "Test a login at each: renewals now fail if the server rejects the mount's credentials.",
+        ),
+        Change(
+            "cached signing keys",
+            access_checks.fetched_keys,
+            "Check each key URL and its CA: cached keys no longer hide a rejection.",
+        ),
+        Change("namespace in the path", _CLIENTS),
+        Change("KV writes with a trailing slash", _CLIENTS),
+        Change("Redis and Valkey replicas", checks.redis_connections, "Let the nodes reach their replicas."),
+        Change("restores", _DEPLOYMENT),
         Change("deleted transit keys", _CLIENTS),
     ),
     "0.4.0": (

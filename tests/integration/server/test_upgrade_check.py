@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from support.command import Holdfast
+from support.issuer import issuer
 from support.released import install
 from support.running import Running, configure, eventually, running_cluster
 
@@ -59,6 +60,8 @@ AFFECTED = {
     "PKI": "team/pki/",
     "kv move with purge protection": "secret/",
     "outbound connections": "auth/kubernetes/config",
+    "rejected renewal checks": "auth/aws/",
+    "cached signing keys": "auth/azure/",
     "Azure variables": "auth/azure/",
     "audit location": "sys/audit/",
     "audit destinations": "sys/audit/inside/",
@@ -94,6 +97,8 @@ AFFECTED_LOGINS = {
         "apps/auth/kerberos/config/ldap: max_page_size",
         "apps/auth/ldap/config: upndomain without binddn",
     ],
+    "rejected renewal checks": ["apps/auth/kerberos/", "apps/auth/ldap/"],
+    "cached signing keys": ["apps/auth/oidc/"],
     "OIDC UserInfo": ["apps/auth/oidc/role/mapped: email"],
 }
 AFFECTED_IN_VAULT_MODE = {
@@ -112,6 +117,8 @@ def write_logins(client: Client) -> None:
     client.logical.write("sys/namespaces/apps", {})
     for path, data in LOGINS.items():
         client.logical.write(f"apps/{path}", data)
+    with issuer() as provider:
+        client.logical.write("apps/auth/oidc/config", {"oidc_discovery_url": provider.url})
     alias = {
         "name": "ops",
         "mount_accessor": client.logical.read("apps/sys/auth").data["jwt/"]["accessor"],
