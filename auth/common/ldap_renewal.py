@@ -12,15 +12,17 @@ from holdfast.auth.common.policy_mappings import (
     load,
 )
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     HandlerContext,
     StorageView,
 )
 from holdfast.core.plugin.helpers.imported import imported_groups
-from holdfast.proto.errors import Unavailable
 
 _ACCOUNT, _HAS_PASSWORD = "ldap_account", "ldap_has_password"
 """Keys of `Login.known`, recorded for renewal: the canonical name, and whether the account had a password."""
+
+_LAST_GROUPS = Fallback("config", "renewals use the last known groups, and do not check the account")
 
 
 def account_facts(person: Person) -> dict[str, str]:
@@ -55,7 +57,8 @@ async def record_groups(
 async def current_groups(
     ctx: HandlerContext, view: StorageView, name: str, directory: Directory | None, renewal_data: Mapping[str, str]
 ) -> tuple[str, ...] | None:
-    """Return the current groups of a token's holder, or those of the last login if the directory cannot be searched.
+    """Return the current groups of a token's holder, or the last known ones if the directory is unreachable or
+    the configuration allows no search.
 
     Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
     account. renewal_data: holds the `account_facts` of the login."""
@@ -64,10 +67,15 @@ async def current_groups(
         seen = Entry(groups=groups)
     if seen is None or directory is None or not directory.searches:
         return None if seen is None else seen.groups
-    try:
-        person: Person | None = await ctx.compute(look_up, directory, name)
-    except Unavailable:
-        return seen.groups
+    with _LAST_GROUPS.if_unreachable():
+        return await _search_groups(ctx, view, name, directory, renewal_data)
+    return seen.groups
+
+
+async def _search_groups(
+    ctx: HandlerContext, view: StorageView, name: str, directory: Directory, renewal_data: Mapping[str, str]
+) -> tuple[str, ...] | None:
+    person = await ctx.compute(look_up, directory, name)
     if person is None or not _is_active(ctx, person):
         return None
     facts = account_facts(person)

@@ -16,14 +16,13 @@ from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.insecure import Risk
 from holdfast.common.tls import describe_failure
-from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.plugin import Boolean, FeatureLevel, Integer, Text
 from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.forms import Defaulted
-from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected
+from holdfast.core.plugin.helpers.ldap import GROUPS, USERS, LdapEndpoint, connected, translate_failure
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotAttempted, Rejected, Unavailable, Unreachable
 
 NAMES_MAX = 64
 """How many of an entry's user names are considered: each takes two searches."""
@@ -211,14 +210,14 @@ class _Entry(NamedTuple):
 
 
 def authenticate_user(directory: Directory, name: str, password: str) -> Person | None:
-    """Authenticate a user. Returns None for invalid credentials. Raises Unavailable if no server can be reached."""
+    """Authenticate a user. Returns None for invalid credentials. Raises Unavailable."""
     if not password:  # many servers treat an empty password as an anonymous bind, which succeeds
         return None
     return _query_with_failover(directory, name, password)
 
 
 def look_up(directory: Directory, name: str) -> Person | None:
-    """Look up a user who has been authenticated in another way. Raises Unavailable if no server can be reached."""
+    """Look up a user who has been authenticated in another way. Raises Unavailable."""
     return _query_with_failover(directory, name, None)
 
 
@@ -235,16 +234,18 @@ def _query_with_failover(
     ldap3 = _import_ldap3()
     insecure.enforce(directory.risks())
     urls = directory.preferred_urls()
+    failure: Unavailable | None = None
     for number, url in enumerate(urls, 1):
         try:
             return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
-        except _Rejected:
-            raise Unavailable("the LDAP server rejected binddn and bindpass: update the configuration") from None
+        except _BindRejected:
+            raise Rejected("the LDAP server rejected binddn and bindpass: update the configuration") from None
         except (ldap3.core.exceptions.LDAPException, OSError) as error:
+            if failure is None or isinstance(failure, Unreachable):  # one server's outage hides no other's rejection
+                failure = translate_failure(error)
             if number == len(urls):
-                reason = "timed out" if is_caused_by(error, TimeoutError) else describe_failure(error)
-                raise Unavailable(f"the LDAP server cannot be reached: {reason}") from None
-    raise Unavailable("the LDAP server cannot be reached: url is empty")
+                raise failure from None
+    raise NotAttempted("the LDAP server cannot be reached: url is empty")
 
 
 def _query_server(
@@ -293,7 +294,8 @@ def try_directory(directory: Directory, until: Deadline) -> None:
 
 def set_bind_password(directory: Directory, until: Deadline) -> None:
     """Change the search account's password to `next_bindpass`, and verify it. Raises NothingDone or Unavailable."""
-    ldap3, reason = _import_ldap3(), "url is empty"
+    ldap3 = _import_ldap3()
+    failure: Unavailable = NotAttempted("the LDAP server cannot be reached: url is empty")
     errors = ldap3.core.exceptions
     for url in directory.preferred_urls():
         is_sent = False
@@ -311,13 +313,14 @@ def set_bind_password(directory: Directory, until: Deadline) -> None:
                 # Active Directory may store userPassword as an ordinary attribute, and keep the old password.
                 _bind(ldap3, connection, directory.binddn, directory.next_bindpass)
                 return
-        except _Rejected:
+        except _BindRejected:
             raise NothingDone(FailedPrecondition("the LDAP server rejected binddn and bindpass")) from None
         except (errors.LDAPException, OSError) as error:
-            reason = describe_failure(error)
+            failure = translate_failure(error)
             if is_sent:
-                raise Unavailable(f"the new password is not confirmed ({reason}), so both are kept: retry") from None
-    raise NothingDone(Unavailable(f"the LDAP server cannot be reached: {reason}"))
+                reason = describe_failure(error)
+                raise type(failure)(f"the new password is not confirmed ({reason}), so both are kept: retry") from None
+    raise NothingDone(failure)
 
 
 def _import_ldap3() -> Any:
@@ -325,13 +328,13 @@ def _import_ldap3() -> Any:
         import ldap3
         import ldap3.core.exceptions
     except ImportError:
-        raise Unavailable(
+        raise NotAttempted(
             "LDAP logins need an optional library: pip install 'holdfast-secrets[ldap]' on every node"
         ) from None
     return ldap3
 
 
-class _Rejected(Exception):
+class _BindRejected(Exception):
     """The LDAP server rejected the search account."""
 
 
@@ -348,7 +351,7 @@ def _search_as(ldap3: Any, connection: Any, directory: Directory) -> str:
         with suppress(ldap3.core.exceptions.LDAPInvalidCredentialsResult):
             _bind(ldap3, connection, dn, password)
             return password
-    raise _Rejected
+    raise _BindRejected
 
 
 def _search(

@@ -61,7 +61,8 @@ class FallbackLog:
             self._prune()
         entries = self._mounts.setdefault(observation.mount_uuid, {})
         key = observation.path, observation.effect
-        entry = entries[key] = entries.pop(key, None) or _Entry(observation)
+        entry = entries.pop(key) if key in entries else _Entry(observation)
+        entries[key] = entry
         entry.observation = observation
         if len(entries) > PER_MOUNT_MAX:  # drop the oldest success, or else the oldest use
             del entries[min(entries, key=lambda other: bool(entries[other].observation.cause))]

@@ -6,8 +6,6 @@ with Fallback("config", "renewals use the groups of the last login").if_unreacha
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import NamedTuple
 
 from holdfast.core.outbound.caller import current_caller
@@ -23,18 +21,9 @@ class Fallback(NamedTuple):
     effect: str
     """Describes the fallback to an operator, and distinguishes those of one path. It must not contain a secret."""
 
-    @contextmanager
-    def if_unreachable(self) -> Iterator[None]:
+    def if_unreachable(self) -> _Check:
         """Suppress Unreachable, and no other error, in the `with` block that makes the check."""
-        try:
-            yield
-        except Unreachable as error:
-            self.report_use(error.message)
-        except Rejected:
-            self.report_end()
-            raise
-        else:
-            self.report_end()
+        return _Check(self)
 
     def report_use(self, cause: str) -> None:
         """Log the fallback, and list it in `sys/attention`."""
@@ -58,3 +47,18 @@ class Fallback(NamedTuple):
             observed_s=fallbacks.clock(),
         )
         fallbacks.record(observation)
+
+
+class _Check(NamedTuple):
+    fallback: Fallback
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        if isinstance(error, Unreachable):
+            self.fallback.report_use(error.message)
+            return True
+        if error is None or isinstance(error, Rejected):
+            self.fallback.report_end()
+        return False

@@ -20,7 +20,7 @@ from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod
 from holdfast.core.plugin import Engine
-from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unreachable
 
 ROLE = {"bound_service_account_names": "web,db", "bound_service_account_namespaces": "shop"}
 
@@ -118,7 +118,7 @@ async def test_ldap_renewal_rechecks_groups(monkeypatch: pytest.MonkeyPatch) -> 
     answer = await node.auth("auth/ldap/login/ada", {"password": "x"}, token="")
 
     def silent() -> Person:
-        raise Unavailable("no directory")
+        raise Unreachable("no directory")
 
     for who in (lambda: Person("cn=ada", ("Ops",)), silent):
         says(who)
@@ -160,7 +160,7 @@ async def test_stopped_instance_cannot_renew_token(monkeypatch: pytest.MonkeyPat
         raise LoginRejected("the instance does not run")
 
     def silent(*_: Any) -> api.Instance:
-        raise Unavailable("EC2 does not answer")
+        raise Unreachable("EC2 does not answer")
 
     monkeypatch.setattr(api, "instance", silent)
     await renewed(node, found)
