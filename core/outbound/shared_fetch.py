@@ -10,9 +10,9 @@ from typing import Any, Generic, TypeVar
 
 from holdfast.common import http
 from holdfast.core.outbound.attempts import is_caused_by
-from holdfast.core.outbound.caller import current_caller, in_lane
+from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
 from holdfast.core.outbound.resources import resources
-from holdfast.core.outbound.threads import RequestThreads
+from holdfast.core.outbound.threads import run_in_thread
 from holdfast.proto.errors import Cancelled, InvalidArgument, Rejected, Unavailable, Unreachable
 
 T = TypeVar("T")
@@ -68,14 +68,11 @@ class SharedFetch(Generic[T]):
 
     async def _fetch(self, function: Callable[..., T], args: tuple[Any, ...]) -> T:
         caller = current_caller()
-        until = asyncio.get_running_loop().time() + TIMEOUT_S
         try:
-            with in_lane(self._lane):
-                return await RequestThreads(caller.mount_uuid).run(function, *args, tenant=caller.tenant, until=until)
+            with calling_for(caller.mount_uuid, caller.tenant, TIMEOUT_S), in_lane(self._lane):
+                return await run_in_thread(function, *args)
         except InvalidArgument as error:  # the document is at fault, not the request that needs it
             raise Rejected(error.message) from None
-        except TimeoutError:
-            raise Unreachable("this mount's external server timed out: check that it is healthy") from None
 
 
 def _error_of(task: asyncio.Task[T]) -> BaseException | None:
@@ -85,5 +82,5 @@ def _error_of(task: asyncio.Task[T]) -> BaseException | None:
 def _has_response(task: asyncio.Task[T]) -> bool:
     error = _error_of(task)
     if isinstance(error, Unreachable):
-        return not is_caused_by(error, (http.HttpError, TimeoutError))
+        return not is_caused_by(error, http.HttpError)
     return error is None or isinstance(error, Rejected)

@@ -90,6 +90,7 @@ async def run_in_thread(function: Callable[..., T], /, *args: Any, continues: bo
         job = loop.run_in_executor(shared.executor, contextvars.copy_context().run, watchdog.run, function, args)
         cleanup = stack.pop_all()
     job.add_done_callback(lambda _: cleanup.close())
+    job.add_done_callback(lambda _: job.cancelled() or job.exception())  # or asyncio logs an abandoned call's error
     return await asyncio.shield(job)
 
 
