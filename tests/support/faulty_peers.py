@@ -1,6 +1,7 @@
 """Loopback peers that fail in the ways in which a dependency can."""
 
 import socket
+import socketserver
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -42,6 +43,27 @@ def _trickle(listener: socket.socket, preamble: bytes, stop: threading.Event) ->
             for client in clients:
                 with suppress(OSError):
                     client.sendall(b"a")
+
+
+@contextmanager
+def failing_ldap_peer(result_code: int) -> Iterator[int]:
+    """Yield the port of a peer that responds to a short LDAP bind request with an error."""
+
+    class Handler(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            request = self.request.recv(4096)
+            message_id = request[2 : 4 + request[3]]
+            body = message_id + b"\x61\x07\x0a\x01%c\x04\x00\x04\x00" % result_code
+            self.request.sendall(b"\x30%c%b" % (len(body), body))
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler) as server:
+        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
+        thread.start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
+            thread.join()
 
 
 @contextmanager

@@ -13,7 +13,14 @@ from support.core_node import CoreNode
 from holdfast.auth.aws import api, configuration, documents, signed_request
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.common.rejections import LoginRejected
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unauthenticated, Unavailable
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    InvalidArgument,
+    NotFound,
+    Unauthenticated,
+    Unavailable,
+    Unreachable,
+)
 
 ACCOUNT, REGION = "123456789012", "eu-west-1"
 ARN = f"arn:aws:iam::{ACCOUNT}:"
@@ -139,6 +146,23 @@ async def test_a_mistyped_tag_is_not_accepted_into_the_deny_list(aws: SimpleName
     with pytest.raises(InvalidArgument, match="signature"):
         await node.ask("update", f"auth/aws/roletag-denylist/{tags[0].removesuffix('=')}")
     await node.ask("update", f"auth/aws/roletag-denylist/{tags[0]}")
+    with pytest.raises(FailedPrecondition):
+        await renew(node, token)
+
+
+async def test_iam_outage_does_not_hide_a_removed_role_tag(
+    aws: SimpleNamespace, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: Any) -> str:
+        raise Unreachable("iam cannot be reached")
+
+    node = await node_with({**EC2, "role_tag": "holdfast", "bound_iam_role_arn": f"{ARN}role/web"})
+    tag = (await node.ask("update", "auth/aws/role/web/tag"))["tag_value"]
+    aws.instance = msgspec.structs.replace(aws.instance, tags={"holdfast": tag})
+    token = await login(node)
+    monkeypatch.setattr(api, "role_of", fail)
+    await renew(node, token)
+    aws.instance = msgspec.structs.replace(aws.instance, tags={})
     with pytest.raises(FailedPrecondition):
         await renew(node, token)
 

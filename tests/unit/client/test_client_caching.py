@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from holdfast.client.cache import AsyncCachedKv, CachedKv, Entries, Key
 from holdfast.client.grpc_errors import LocalError
 from holdfast.client.results import KvSecret
-from holdfast.proto.errors import NotFound, Overloaded
+from holdfast.proto.errors import Cancelled, NotFound, Overloaded
 
 
 class Kv:
@@ -20,7 +20,7 @@ class Kv:
 
     def __init__(self) -> None:
         self.asked = 0
-        self.error: Exception | None = None
+        self.error: BaseException | None = None
         self.gate = threading.Event()
         self.gate.set()
 
@@ -134,7 +134,7 @@ def at_once(cache: CachedKv, kv: Kv, threads: int) -> list[object]:
     def ask() -> None:
         try:
             answers.append(number(cache))
-        except NotFound as error:
+        except (NotFound, Cancelled, KeyboardInterrupt) as error:
             answers.append(type(error))
 
     kv.gate.clear()
@@ -152,6 +152,14 @@ def test_concurrent_reads_are_coalesced() -> None:
     cache, kv, *_ = made()
     assert at_once(cache, kv, 8) == [1] * 8
     assert (cache.counts.asked, cache.counts.waited) == (1, 7)
+
+
+def test_interrupted_read_serves_no_stale_response_to_other_threads() -> None:
+    cache, kv, clock, _ = made(max_age_s=10, stale_if_unavailable_s=5)
+    number(cache)
+    clock.now += 14
+    kv.error = KeyboardInterrupt()
+    assert set(at_once(cache, kv, 2)) == {KeyboardInterrupt, Cancelled}
 
 
 def test_coalesced_reads_share_error() -> None:

@@ -1,4 +1,5 @@
 """Every built-in plugin that calls out meets each kind of faulty peer, beside a healthy mount of the same type.
+Every fallback meets a server that returns errors, a sibling that hangs, and a client that gives up.
 
 The timeouts are the real ones, so the cases of a group run concurrently. They share one process's outbound layer.
 """
@@ -8,33 +9,50 @@ import inspect
 import math
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
+from structlog.testing import capture_logs
+from support.client_certificates import Authority
 from support.core_node import CoreNode
-from support.faulty_peers import FAULTS, HTTP_PREAMBLE, faulty_peer, faulty_udp_peer
+from support.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, Provider, running_provider
+from support.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
 from support.freeradius import freeradius
-from support.integrations import CASES, Case, Mount, answer_http
+from support.integrations import CASES, Case, Mount, answer_http, directory
 from support.kdc import kerberos
 from support.mysql import mysql_server
+from support.node.attention import attention_items, attention_paths
 from support.nosql import mongodb_server, valkey_server
 from support.postgres import postgres
 from support.running import Running, configured, eventually, running_cluster
-from support.slapd import slapd
+from support.slapd import PASSWORDS, slapd
 from support.stub_http_server import stub_http_server
 
+from holdfast import auth
+from holdfast.auth.cert.crls import FETCH_S
 from holdfast.core.outbound import breaker, destinations, resources
 from holdfast.core.pipeline import side_effects
 from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS
 from holdfast.engines.pki.acme import validation
 from holdfast.engines.pki.acme.problems import Problem
-from holdfast.proto.errors import HoldfastError, InvalidArgument, Overloaded, Unauthenticated, Unavailable
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    HoldfastError,
+    InvalidArgument,
+    NotAttempted,
+    Overloaded,
+    Rejected,
+    Unauthenticated,
+    Unavailable,
+    Unreachable,
+)
 from holdfast.server.plugins import load
 
 PLUGINS = {f"{plugin.kind}/{plugin.type}": plugin for plugin in load(())}
@@ -90,7 +108,7 @@ def start_peer(case: Case, fault: str, stack: ExitStack) -> int:
     return stack.enter_context(peer)
 
 
-async def enable(case: Case, port: int, servers: dict[str, Any]) -> Mount:
+async def enable(case: Case | FallbackCase, port: int, servers: dict[str, Any]) -> Mount:
     plugin = PLUGINS[case.plugin]
     if plugin.kind == "auth":
         node = await CoreNode(methods=[plugin.engine]).bootstrap()
@@ -119,6 +137,7 @@ async def check_outage(case: Case, fault: str, mount: Mount) -> None:
     for is_open in (False, True):
         with pytest.raises((Unavailable, Unauthenticated, InvalidArgument)) as raised:
             await case.call(mount)
+        assert not isinstance(raised.value, Rejected | NotAttempted), (case.plugin, case.server, fault)
         row = await wait_for_destination(mount, is_idle=True)
         observed = row["state"], row["failures"], row["responses"], row["rejected"] > 0
         # A RADIUS server that does not respond may be waiting for a second factor.
@@ -148,6 +167,162 @@ async def check_cases(cases: list[Case], servers: dict[str, Any], stack: ExitSta
 async def test_http_integrations(stack: ExitStack) -> None:
     servers = {"http": urlsplit(stack.enter_context(stub_http_server(answer_http)))}
     await check_cases([case for case in CASES if case.server == "http"], servers, stack)
+
+
+each_http_case = pytest.mark.parametrize("case", [c for c in CASES if c.server == "http"], ids=lambda case: case.plugin)
+each_fallback = pytest.mark.parametrize("case", FALLBACK_CASES, ids=lambda case: case.prepare.__name__.lstrip("_"))
+
+
+@pytest.fixture
+def provider(stack: ExitStack) -> Provider:
+    return stack.enter_context(running_provider())
+
+
+@each_http_case
+async def test_error_status_selects_the_type_and_opens_no_breaker(case: Case, provider: Provider) -> None:
+    mount = await enable(case, provider.port, {})
+    for status in (403, 503):
+        provider.error = status, b"<html><body>no</body></html>"
+        with pytest.raises(HoldfastError) as raised:
+            await case.call(mount)
+        if case.plugin != "secret/kv":  # a rotation stores only the message
+            assert type(raised.value) is not Unavailable
+            assert isinstance(raised.value, Unreachable) == (status == 503)
+        assert (await wait_for_destination(mount, is_idle=True))["state"] == "healthy"
+        mount.node.time += 60
+
+
+@each_http_case
+async def test_impatient_client_does_not_fail_the_next_request(case: Case, provider: Provider) -> None:
+    mount = await enable(case, provider.port, {})
+    await provider.abandon(case.call(mount))
+    provider.released.set()
+    mount.node.time += 1
+    await case.call(mount)
+    assert (await wait_for_destination(mount, is_idle=True))["failures"] == 0
+
+
+def auth_files_with(pattern: str) -> set[str]:
+    root = Path(inspect.getfile(auth)).parent
+    return {str(file.relative_to(root)) for file in root.rglob("*.py") if re.search(pattern, file.read_text())}
+
+
+def test_every_fallback_has_a_case() -> None:
+    with_own_test = {"common/ldap_renewal.py", "cert/crls.py", "jwt/userinfo.py"}
+    assert auth_files_with(r"\bFallback\(") == {case.source for case in FALLBACK_CASES} | with_own_test
+
+
+def test_auth_methods_neither_raise_nor_ignore_a_plain_unavailable() -> None:
+    assert not auth_files_with(r"\bUnavailable\(|suppress\(.*Unavailable|except .*Unavailable[\w, )]*:(?<! as error:)")
+
+
+async def is_allowed(request: Awaitable[Any]) -> bool:
+    try:
+        await request
+    except (Unauthenticated, FailedPrecondition, Rejected):
+        return False
+    return True
+
+
+async def list_fallbacks(mount: Mount) -> list[dict[str, str]]:
+    return [item for item in await attention_items(mount.node) if item["reason"] == "fallback"]
+
+
+@each_fallback
+async def test_only_an_outage_starts_a_fallback(case: FallbackCase, provider: Provider) -> None:
+    mount = await enable(case, provider.port, {})
+    send = await case.prepare(mount, provider)
+    outages = [case.throttling, *((status, b"no") for status in (408, 429, 500, 503))]
+    rejections = [(status, b"no") for status in (200, 400, 401, 403, 404)]
+    with capture_logs() as logs:
+        for error in (*rejections, *outages):
+            provider.error = error
+            falls_back = error in outages or case.covers_rejections
+            for _ in range(2):  # the second request may reuse the response
+                assert await is_allowed(send(OWN)) == falls_back, error
+            assert len(await list_fallbacks(mount)) == falls_back, error
+            mount.node.time += 60
+        (item,) = await list_fallbacks(mount)
+        assert "503" in item["last_error"]
+        assert await mount.node.ask("read", item["path"])
+        provider.error = None
+        assert await is_allowed(send(OWN))
+    assert not await list_fallbacks(mount)
+    events = {(line["event"], line["mount"]) for line in logs if line["event"].startswith("fallback")}
+    assert events == {("fallback_in_use", "auth/m/"), ("fallback_ended", "auth/m/")}
+
+
+async def check_hanging_sibling(case: FallbackCase, provider: Provider) -> None:
+    mount = await enable(case, provider.port, {})
+    send = await case.prepare(mount, provider)
+    provider.denies = True
+    provider.hangs_for = SIBLING
+    for is_open in (False, True):  # a timeout, and then its own open breaker
+        assert await is_allowed(send(SIBLING)), case
+        assert (await wait_for_destination(mount, is_idle=True))["rejected"] == is_open, case
+    assert not await is_allowed(send(OWN)), case
+    assert (await wait_for_destination(mount, is_idle=True))["state"] == "open", case
+    (item,) = await list_fallbacks(mount)
+    assert SIBLING in item["path"] + item["detail"]
+
+
+async def test_hanging_sibling_on_the_same_host_starts_no_fallback(stack: ExitStack) -> None:
+    async with asyncio.TaskGroup() as outages:
+        for case in FALLBACK_CASES:
+            if case.has_sibling:
+                outages.create_task(check_hanging_sibling(case, stack.enter_context(running_provider())))
+
+
+@each_fallback
+async def test_impatient_client_starts_no_fallback(case: FallbackCase, provider: Provider) -> None:
+    mount = await enable(case, provider.port, {})
+    send = await case.prepare(mount, provider)
+    provider.denies = True
+    await provider.abandon(send(OWN))
+    patient = asyncio.create_task(is_allowed(send(OWN)))
+    await asyncio.wait([patient], timeout=0.05)  # an opportunity to overtake the abandoned call
+    provider.released.set()
+    assert not await patient
+    assert not await list_fallbacks(mount)
+
+
+async def test_hanging_crl_does_not_block_another_on_the_same_host(provider: Provider) -> None:
+    mount = await enable(next(case for case in CASES if case.plugin == "auth/cert"), provider.port, {})
+    now = datetime.fromtimestamp(mount.node.time, UTC)
+    crl = Authority("Office", now).revoke().encode()
+    provider.answer = lambda _: (200, crl)
+    for name in (OWN, SIBLING):  # the latest one is refreshed first
+        await mount.write(f"crls/{name}", url=f"{mount.url}/{name}")
+        mount.node.time += 1
+    provider.hangs_for = SIBLING
+    mount.node.time += 2 * FETCH_S
+    await mount.node.periodic_work(PLUGINS["auth/cert"].engine).step()
+    assert await attention_paths(mount.node) == [f"auth/m/crls/{SIBLING}"]
+
+
+async def test_ldap_renewal_falls_back_only_if_every_server_is_unreachable(stack: ExitStack, tmp_path: Path) -> None:
+    healthy = urlsplit(stack.enter_context(slapd(tmp_path)).plain).port
+    down = stack.enter_context(faulty_peer("refuses"))
+    mount = await enable(next(case for case in CASES if case.plugin == "auth/ldap"), healthy, {})
+    await mount.write("config", **directory(healthy))
+    token = await mount.node.token_by("auth/m/login/ada", {"password": PASSWORDS["ada"]}, token="")
+
+    async def renews(*ports: int, **settings: Any) -> tuple[bool, int]:
+        await mount.write("config", **directory(*ports) | {"starttls": False} | settings)
+        return await is_allowed(mount.node.auth("auth/token/renew-self", token=token)), len(await list_fallbacks(mount))
+
+    assert await renews(down) == (True, 1)
+    assert await renews(healthy) == (True, 0)
+    for name, code in {"busy": 51, "unavailable": 52, "other": 80}.items():
+        with failing_ldap_peer(code) as port:
+            assert await renews(port) == (True, 1), name
+    for name, code in {"strongerAuthRequired": 8, "insufficientAccessRights": 50, "unwillingToPerform": 53}.items():
+        with failing_ldap_peer(code) as port:
+            assert await renews(port) == (False, 0), name
+            with faulty_peer("refuses") as other:
+                assert await renews(port, other) == (False, 0), name
+    for mistake in ({"bindpass": "changed"}, {"userdn": "dc=absent"}, {"starttls": True}):  # the CA is unknown
+        assert await renews(healthy, **mistake) == (False, 0), mistake
 
 
 @pytest.fixture
