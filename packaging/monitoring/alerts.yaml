@@ -175,6 +175,33 @@ groups:
         annotations:
           summary: "A scheduled snapshot of {{ $labels.job }} failed in the last hour. Check the snapshot target."
           runbook: docs/operations/backup.md#scheduled-snapshots
+      # Any node's interval counts, because the leader may be the one without a schedule.
+      - alert: HoldfastSnapshotsStopped
+        expr: |
+          time() - max by (job) (
+            holdfast_snapshot_last_found_timestamp_seconds > holdfast_snapshot_last_success_timestamp_seconds
+            or holdfast_snapshot_last_success_timestamp_seconds
+          ) > 2 * max by (job) (holdfast_snapshot_interval_seconds > 0) + 300
+          unless on (job) holdfast_drill == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has saved no snapshot for two intervals. Check the leader's node.yaml and log."
+          runbook: docs/operations/backup.md#scheduled-snapshots
+      - alert: HoldfastSettingsDiffer
+        expr: max by (job, setting) (holdfast_setting_differs) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Members of {{ $labels.job }} differ in {{ $labels.setting }}. `holdfast status` names them."
+          runbook: docs/operations/members.md#cluster-settings
+      - alert: HoldfastSecondaryUnaudited
+        expr: max by (job, secondary) (holdfast_replication_secondary_unaudited) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The secondary {{ $labels.secondary }} has no audit device, although its primary has one."
+          runbook: docs/operations/performance-replication.md#audit-devices
       - alert: HoldfastClockSkew
         expr: abs(holdfast_clock_skew_seconds) > 1
         for: 5m

@@ -190,3 +190,40 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastRestoreNotRepaired"}', value: 1}]}
+
+  - name: snapshots stop under a leader without a schedule; a restarted cluster, a drill and no schedule are quiet
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_snapshot_interval_seconds{job="h", instance="a"}', values: "600x60"}
+      - {series: 'holdfast_snapshot_last_success_timestamp_seconds{job="h", instance="a"}', values: "0x9 600x50"}
+      - {series: 'holdfast_snapshot_interval_seconds{job="h", instance="b"}', values: "0x60"}
+      - {series: 'holdfast_snapshot_last_success_timestamp_seconds{job="h", instance="b"}', values: "0x60"}
+      - {series: 'holdfast_snapshot_interval_seconds{job="restarted"}', values: "600x60"}
+      - {series: 'holdfast_snapshot_last_success_timestamp_seconds{job="restarted"}', values: "0x60"}
+      - {series: 'holdfast_snapshot_last_found_timestamp_seconds{job="restarted"}', values: "0x29 1800x30"}
+      - {series: 'holdfast_snapshot_interval_seconds{job="drill"}', values: "600x60"}
+      - {series: 'holdfast_snapshot_last_success_timestamp_seconds{job="drill"}', values: "0x60"}
+      - {series: 'holdfast_drill{job="drill"}', values: "1x60"}
+      - {series: 'holdfast_snapshot_interval_seconds{job="none"}', values: "0x60"}
+      - {series: 'holdfast_snapshot_last_success_timestamp_seconds{job="none"}', values: "0x60"}
+    promql_expr_test:
+      - expr: &stopped count by (alertname, job) (ALERTS{alertname="HoldfastSnapshotsStopped", alertstate="firing"})
+        eval_time: 45m
+        exp_samples: []
+      - expr: *stopped
+        eval_time: 55m
+        exp_samples: [{labels: '{alertname="HoldfastSnapshotsStopped", job="h"}', value: 1}]
+
+  - name: a rolling change ends in time; another difference and an unaudited secondary remain
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_setting_differs{job="h", member="b", setting="ui"}', values: "_x20 1x10"}
+      - {series: 'holdfast_setting_differs{job="h", member="b", setting="audit.devices"}', values: "_x10 1x20"}
+      - {series: 'holdfast_replication_secondary_unaudited{job="h", secondary="rome"}', values: "_x10 1x20"}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HoldfastSecondaryUnaudited"}', value: 1}
+          - {labels: '{alertname="HoldfastSettingsDiffer"}', value: 1}

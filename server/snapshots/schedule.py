@@ -81,6 +81,7 @@ class SnapshotSchedule:
         self._consensus = consensus
         self._seal = seal
         self._metrics = metrics
+        metrics.snapshot_interval.set(settings.interval_s)
         self._check_disk_space = check_disk_space
         self._runtime = runtime
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
@@ -163,6 +164,7 @@ class SnapshotSchedule:
             stored = await self._own()
             # Treat a future timestamp (clock skew, or a clock that was set back) as now.
             self._newest_s = min(stored[0].created_s, now_s) if stored else float("-inf")
+            self._metrics.snapshot_found.set(max(0.0, self._newest_s))
         return now_s >= self._newest_s + self.settings.interval_s
 
     def _failed(self, error: HoldfastError) -> None:

@@ -203,6 +203,13 @@ class Metrics:
             "snapshot_last_success_timestamp_seconds",
             "When this node last saved a scheduled snapshot, in Unix time; 0 before the first.",
         )
+        self.snapshot_interval = self._gauge(
+            "snapshot_interval_seconds", "This node's `snapshots.interval`; 0 without scheduled snapshots."
+        )
+        self.snapshot_found = self._gauge(
+            "snapshot_last_found_timestamp_seconds",
+            "The time of the newest snapshot that this node found in the target as a new leader; 0 if it found none.",
+        )
         self._snapshot_index = self._gauge("snapshot_last_index", "The Raft index of the last scheduled snapshot.")
         self._snapshot_bytes = self._gauge("snapshot_last_size_bytes", "The size of the last scheduled snapshot.")
         self._snapshot_seconds = self._gauge(
