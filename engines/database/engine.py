@@ -43,7 +43,7 @@ from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.leasing import LEASE_CALL_S, ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import (
@@ -138,7 +138,9 @@ _CONFIG: Mapping[str, Field] = {
     "max_idle_connections": Integer(
         "Accepted for compatibility with Vault: idle connections are closed soon.", minimum=-INTEGER_MAX
     ),
-    "max_connection_lifetime": Text("Accepted for compatibility with Vault, and ignored.", default=None),
+    "max_connection_lifetime": Text(
+        "How long a connection may be reused. The default and the maximum are 30 seconds.", default=None
+    ),
     "password_authentication": Text(
         "How new passwords are sent to PostgreSQL. With scram-sha-256 they are hashed first, so that they cannot"
         " appear in the server's log.",
@@ -684,8 +686,10 @@ class DatabaseEngine:
 
         async def drop(key: bytes, config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]
+            # A late revocation does no harm, so a role's own statements get nearly all of the hook's time.
+            timeout_s = 0.9 * LEASE_CALL_S if any(user.statements for user in users.values()) else SIDE_EFFECT_S
             try:
-                results = await self._connections.delete(config, users, Deadline(SIDE_EFFECT_S))
+                results = await self._connections.delete(config, users, Deadline(timeout_s))
             except NothingDone as nothing:
                 results = dict.fromkeys(users, nothing.error)
             except HoldfastError as error:

@@ -223,7 +223,7 @@ class _RolledBack(Exception):
 
 async def _transact(connection: Any, texts: Sequence[str], until: Deadline) -> None:
     try:
-        await connection.execute(lockout.begin(int(_LOCK_TIMEOUT_S * 1000)).encode())
+        await connection.execute(lockout.begin(int(_LOCK_TIMEOUT_S * 1000), until.remaining_s() + 1).encode())
         for text in texts:
             until.remaining_s()
             await connection.execute(text.encode())

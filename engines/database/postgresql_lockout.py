@@ -84,10 +84,10 @@ _BLOCKING_PREPARED = f"""SELECT gid, owner, database, ARRAY(
 """Lists the prepared transactions that change a role, with the unprivileged users that can act as their owner."""
 
 
-def begin(lock_timeout_ms: int) -> str:
+def begin(lock_timeout_ms: int, statement_timeout_s: float = SIDE_EFFECT_S) -> str:
     """Return the SQL that starts a transaction, with timeouts that stop an unresponsive node from acting later."""
     return f"""BEGIN;
-SET LOCAL statement_timeout = '{SIDE_EFFECT_S:.0f}s';
+SET LOCAL statement_timeout = '{statement_timeout_s:.0f}s';
 SET LOCAL idle_in_transaction_session_timeout = '{SIDE_EFFECT_S:.0f}s';
 SET LOCAL lock_timeout = {lock_timeout_ms}"""
 
