@@ -17,7 +17,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from holdfast.auth.common.http_client import fetch
+from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.aws_regions import sts_host
 from holdfast.core.plugin import Redacted
@@ -119,7 +119,7 @@ def regional_endpoint(request: Signed) -> str:
 def caller_identity(endpoint: str, request: Signed) -> Principal | None:
     """Forward a request to STS and return the signer, or None if STS rejects it. Blocks. Raises Unavailable."""
     headers = (("Host", request.host), *request.headers)
-    response = fetch("AWS STS", endpoint, "", request.body, headers, (400, 401, 403))
+    response = fetch("AWS STS", endpoint, "", request.body, headers, (400, 401, 403), silence_s=2 * TIMEOUT_S)
     said = dict(_SAID.findall((response or b"").decode("utf-8", "replace")))
     if not {"Arn", "UserId", "Account"} <= said.keys():
         return None

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
-from holdfast.auth.common.http_client import fetch
+from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.proto.errors import InvalidArgument, Rejected
 
@@ -72,7 +72,7 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
 
 def fetch_crl(url: str) -> bytes:
     """Fetch a CRL. Blocks. Raises Unavailable."""
-    return fetch(_WHO_LISTS, url, signed=True) or b""
+    return fetch(_WHO_LISTS, url, signed=True, silence_s=TIMEOUT_S) or b""
 
 
 def parse_crl(encoded: bytes) -> x509.CertificateRevocationList:
@@ -179,7 +179,21 @@ def is_good(
     headers = (("Content-Type", "application/ocsp-request"),)
     body = ocsp_request.public_bytes(Encoding.DER)
     # Some responders, such as Vault's, send an error for another CA's certificate with a 4xx status.
-    encoded = fetch(_WHO_ANSWERS, server, "", body, headers, (400, 401), told=True, signed=True, read_only=True) or b""
+    encoded = (
+        fetch(
+            _WHO_ANSWERS,
+            server,
+            "",
+            body,
+            headers,
+            (400, 401),
+            told=True,
+            signed=True,
+            read_only=True,
+            silence_s=TIMEOUT_S,
+        )
+        or b""
+    )
     try:
         response = ocsp.load_der_ocsp_response(encoded)
         if response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import re
 from collections.abc import Container, Sequence
 from typing import Any
@@ -32,7 +33,7 @@ __all__ = [
 ]
 
 TIMEOUT_S, TOTAL_TIMEOUT_S = 5.0, 15.0
-"""How long a server may be silent, and how long a whole request may take."""
+"""How long connecting may take, and how long a whole request may take."""
 
 BYTES_MAX = 1024 * 1024
 
@@ -93,6 +94,7 @@ def fetch(
     signed: bool = False,
     redirects: int = 0,
     read_only: bool = False,
+    silence_s: float = math.inf,
 ) -> bytes | None:
     """GET a URL, or POST `body` to it, and return the response body.
 
@@ -101,6 +103,7 @@ def fetch(
     signed: the response is signed and the request has no secret, so plain HTTP is not insecure.
     redirects: how many redirects to follow, if they keep the URL's scheme, host and port.
     read_only: the POST has no side effects, so it may be repeated.
+    silence_s: how long the server may be silent, for a caller that needs time for other servers.
     Raises Unavailable, which quotes neither the request nor the response, or FailedPrecondition for a forbidden URL.
     """
     if not signed:
@@ -112,7 +115,7 @@ def fetch(
         response = http_calls.request(
             "POST" if body else "GET",
             url,
-            limits=http.Limits(TOTAL_TIMEOUT_S, BYTES_MAX, TIMEOUT_S),
+            limits=http.Limits(TOTAL_TIMEOUT_S, BYTES_MAX, silence_s, connect_s=TIMEOUT_S),
             body=body or None,
             headers=sent,
             tls=trust_of(ca_pem, "ca"),
