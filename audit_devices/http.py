@@ -134,13 +134,14 @@ class _Posts:
         self._thread: ThreadPoolExecutor | None = None
         self.acknowledges = True
 
-    async def connect(self) -> bool:
-        if self._connection is not None:
+    async def connect(self, timeout_s: float) -> bool:
+        if self._connection is not None and not self._connection.has_moved:
             return False
+        await self.close()
         connection = http.Connection(self._settings.uri, tls=self._context, proxy=node_proxy())
         self._connection, self._thread = connection, ThreadPoolExecutor(1, thread_name_prefix="audit-http")
         try:
-            await asyncio.get_running_loop().run_in_executor(self._thread, connection.connect, self._settings.timeout_s)
+            await asyncio.get_running_loop().run_in_executor(self._thread, connection.connect, timeout_s)
         except BaseException:
             await self.close()
             raise

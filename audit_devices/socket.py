@@ -60,10 +60,10 @@ def _sender(options: Mapping[str, str], chain: Chain) -> Sender:
     if kind == "unix":
         if not address.startswith("/"):
             raise InvalidArgument("address must be an absolute path for a unix socket", field="address")
-        return Sender(Streams({"path": address}, _line), chain, timeout_s=timeout_s, line_bytes_max=LINE_BYTES_MAX)
+        return Sender(Streams(address, _line), chain, timeout_s=timeout_s, line_bytes_max=LINE_BYTES_MAX)
     host, port = host_and_port(address, "address")
     if kind == "tcp":
-        stream = Streams({"host": host, "port": port}, _line)
+        stream = Streams((host, port), _line)
         return Sender(stream, chain, timeout_s=timeout_s, line_bytes_max=LINE_BYTES_MAX)
     datagrams = Datagrams((host, port), _line)
     return Sender(datagrams, chain, timeout_s=timeout_s, line_bytes_max=DATAGRAM_BYTES_MAX)

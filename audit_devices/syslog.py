@@ -119,10 +119,8 @@ class _Settings:
         if self.kind == "udp":
             datagrams = Datagrams((self.host, self.port), message)
             return Sender(datagrams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
-        opening: dict[str, object] = {"host": self.host, "port": self.port}
-        if self.kind == "tls":
-            opening |= {"ssl": tls_context(self.ca_file), "server_hostname": self.host}
-        streams = Streams(opening, lambda line: _counted(message(line)))
+        tls = tls_context(self.ca_file) if self.kind == "tls" else None
+        streams = Streams((self.host, self.port), lambda line: _counted(message(line)), tls)
         return Sender(streams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
 
 

@@ -18,6 +18,8 @@ import msgspec
 from holdfast.auth.common.policy_mappings import NAME, POLICIES, Entries, is_normalized, load, requested_name
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler
 from holdfast.auth.common.settings import Settings
+from holdfast.common.network.resolver import LOOKUP_TIMEOUT_S, SERVER_NAMES
+from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import Attempt, cap_timeout
 from holdfast.core.outbound.destinations import Outcome, join_address
 from holdfast.core.plugin import (
@@ -178,7 +180,6 @@ def accepted(server: Server, name: str, password: str) -> str:
         secret=server.secret.encode(),
         dict=Dictionary(io.StringIO(_ATTRIBUTES)),
         retries=ATTEMPTS,
-        timeout=cap_timeout(timeout_s) / ATTEMPTS,
         enforce_ma=server.require_message_authenticator,
     )
     request = client.CreateAuthPacket(code=packet.AccessRequest, User_Name=name, NAS_Port=server.nas_port)
@@ -187,6 +188,9 @@ def accepted(server: Server, name: str, password: str) -> str:
         request["NAS-Identifier"] = server.nas_identifier
     try:
         with Attempt(join_address(server.host, client.authport), classify, timeout_s) as attempt:
+            resolved = SERVER_NAMES.resolve(server.host, verified=False, timeout_s=cap_timeout(LOOKUP_TIMEOUT_S))
+            client.server = resolved.addresses[0]  # a second server could ask the user for a second factor again
+            client.timeout = cap_timeout(timeout_s) / ATTEMPTS
             attempt.may_wait_for_user = True
             response = client.SendPacket(request)
     except Timeout:
@@ -195,7 +199,7 @@ def accepted(server: Server, name: str, password: str) -> str:
             " responses (Message-Authenticator)"
         ) from None
     except OSError as error:
-        raise Unreachable(f"the RADIUS server cannot be reached: {type(error).__name__}") from None
+        raise Unreachable(f"the RADIUS server cannot be reached: {describe_failure(error)}") from None
     finally:
         client._CloseSocket()  # noqa: SLF001  (there is no other way)
     if response.code != packet.AccessAccept:

@@ -2,7 +2,7 @@
 
 Every request has a deadline that covers the whole response, and a size limit. The caller supplies the TLS context
 (see `tls.py`) and the proxy, if any. The client does not follow redirects, retry or decompress, and its errors never
-quote a request or a response. Name resolution is limited only by the system resolver's own timeouts.
+quote a request or a response. It connects through `network/`.
 """
 
 from __future__ import annotations
@@ -24,6 +24,9 @@ from urllib.parse import urlsplit, urlunsplit
 import urllib3
 from urllib3.connection import HTTPConnection
 
+from holdfast.common.network.connect import is_too_old, open_socket, tls_handshake, verifies_name
+from holdfast.common.network.errors import StepFailed
+from holdfast.common.network.resolver import SERVER_NAMES
 from holdfast.common.proxy import Proxy
 from holdfast.common.tls import client_context, tls_reason
 
@@ -127,6 +130,9 @@ class Connection:
         self._http: HTTPConnection | None = None
         self._socket: socket.socket | None = None
         self._used = False
+        self._opened_s = 0.0
+        self._next_hop = (self._host, self._port) if self._proxy is None else (self._proxy.host, self._proxy.port)
+        self._address = ""
         self._meter = _Meter()
 
     def __enter__(self) -> Self:
@@ -145,11 +151,26 @@ class Connection:
         """Whether there is a socket, and the server has not closed it."""
         return self._http is not None and self._http.is_connected
 
-    def connect(self, timeout_s: float) -> None:
-        """Connect ahead of `request`, for a caller that must know that nothing was sent. Raises HttpError."""
-        self._meter.start(timeout_s, timeout_s)
+    @property
+    def is_too_old(self) -> bool:
+        """Whether a pool should replace the socket."""
+        return is_too_old(self._next_hop[0], self._opened_s)
+
+    @property
+    def has_moved(self) -> bool:
+        """Whether the server's name has lost the socket's address."""
+        return self.is_open and SERVER_NAMES.has_moved(self._next_hop[0], self._address)
+
+    def connect(self, timeout_s: float, total_s: float = math.inf) -> None:
+        """Connect ahead of `request`, for a caller that must know that nothing was sent. Raises HttpError.
+
+        timeout_s: for TCP, and again for the proxy's tunnel and TLS. total_s: for everything, with the name lookup.
+        """
+        self._meter.start(total_s, timeout_s)
         with self._closed_on_failure():
-            self._connect()
+            stream = self._open_socket()
+            self._meter.start(min(timeout_s, self._meter.remaining_s()), timeout_s)
+            self._establish(stream)
 
     def request(
         self,
@@ -176,7 +197,7 @@ class Connection:
         with self._closed_on_failure():
             connection = self._http
             if connection is None or (self._used and not connection.is_connected):
-                connection = self._connect()
+                connection = self._establish(self._open_socket())
             self._used = True
             connection.timeout = self._meter.timeout_s()
             chunks = None if body is None else self._chunks(connection, body)
@@ -211,19 +232,29 @@ class Connection:
         if connection is not None:
             connection.close()
 
-    def _connect(self) -> HTTPConnection:
+    def _open_socket(self) -> socket.socket:
         self.close()
-        host, port = (self._host, self._port) if self._proxy is None else (self._proxy.host, self._proxy.port)
-        connection = self._http = HTTPConnection(host, port, timeout=self._meter.timeout_s())
+        # A proxy receives its password before any certificate is verified.
+        verified = verifies_name(self._tls) and not (self._proxy and self._proxy.headers)
+        return open_socket(
+            *self._next_hop, verified=verified, timeout_s=self._meter.timeout_s(), total_s=self._meter.remaining_s()
+        )
+
+    def _establish(self, stream: socket.socket) -> HTTPConnection:
+        connection = self._http = _OverSocket(*self._next_hop)
         connection.auto_open = 0  # it would reconnect without TLS
         connection.default_port = self._default_port  # type: ignore[misc]
         connection.response_class = self._meter.response  # type: ignore[assignment]
         if self._proxy is not None and self._tls is not None:
             connection.set_tunnel(self._host, self._port, dict(self._proxy.headers))
+        connection.sock = stream
+        self._opened_s = time.monotonic()
+        self._address = stream.getpeername()[0]
         connection.connect()
         if self._tls is not None:  # urllib3's HTTPSConnection would modify the context, which threads share
             connection.sock.settimeout(self._meter.timeout_s())
-            connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=self._server_name)
+            with tls_handshake():
+                connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=self._server_name)
         self._socket, self._used = connection.sock, False
         return connection
 
@@ -280,9 +311,7 @@ def translate(error: BaseException, suffix: str = "") -> HttpError:
     if isinstance(error, ssl.SSLCertVerificationError):
         return UntrustedCertificate(tls_reason(error))
     if isinstance(error, TimeoutError):
-        return TimedOut(f"timed out{suffix}")
-    if isinstance(error, socket.gaierror):
-        return HttpError(f"the host name cannot be resolved{suffix}")
+        return TimedOut(f"{error if isinstance(error, StepFailed) else 'timed out'}{suffix}")
     if reason := tls_reason(error):
         return HttpError(f"TLS: {reason}{suffix}")
     return HttpError(f"{getattr(error, 'strerror', None) or type(error).__name__}{suffix}")
@@ -310,6 +339,13 @@ def _limited(status: int, headers: Mapping[str, str], body: bytes, limits: Limit
     return Response(status, headers, body[: limits.bytes_max])
 
 
+class _OverSocket(HTTPConnection):
+    """Uses the socket that it has been given."""
+
+    def _new_conn(self) -> socket.socket:
+        return cast("socket.socket", self.sock)
+
+
 class _Meter:
     """The time and the header bytes that the current request has left.
 
@@ -322,9 +358,12 @@ class _Meter:
         self._deadline, self._idle_s = time.monotonic() + total_s, idle_s
         self.header_bytes: float = _HEADER_BYTES_MAX
 
+    def remaining_s(self) -> float:
+        return self._deadline - time.monotonic()
+
     def timeout_s(self) -> float:
         """Return the timeout of the next socket operation. Raises TimeoutError after the deadline."""
-        remaining_s = self._deadline - time.monotonic()
+        remaining_s = self.remaining_s()
         if remaining_s <= 0:
             raise TimeoutError
         return min(remaining_s, self._idle_s)

@@ -8,6 +8,8 @@ import ssl
 from pathlib import Path
 from typing import Any
 
+from holdfast.common.network.errors import failed_step
+
 VERIFY_FLAGS = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
 """Python 3.13 added two flags to its defaults. We follow Go, and therefore Vault: any configured certificate is a trust
 anchor, even an intermediate CA (PARTIAL_CHAIN), and a CA need not have every extension that RFC 5280 prescribes (no
@@ -77,6 +79,6 @@ def tls_reason(error: BaseException) -> str:
 
 
 def describe_failure(error: BaseException) -> str:
-    """Name a connection failure for an error message: the TLS reason if there is one, else the error's class."""
+    """Name a connection failure for an error message: the TLS reason, the failed step, or the error's class."""
     reason = tls_reason(error)
-    return f"TLS: {reason}" if reason else type(error).__name__
+    return f"TLS: {reason}" if reason else failed_step(error) or type(error).__name__

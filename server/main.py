@@ -308,6 +308,8 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     import msgspec
     import structlog
 
+    from holdfast.common.network.libraries import route_urllib3
+    from holdfast.common.network.resolver import NODE_NAMES
     from holdfast.server.config import outbound_proxy
     from holdfast.server.event_loop import run_loop
     from holdfast.server.lifecycle import run
@@ -317,6 +319,8 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):
         warnings.append("HTTPS_PROXY is ignored: set outbound_proxy or vault_mode in the configuration file")
     proxy.export(outbound_proxy(config))
+    route_urllib3()
+    NODE_NAMES.persist_in(Path(config.data_dir) / "node-addresses.json")
     insecure.export(forbid=config.insecure_settings == "forbid")
     config = msgspec.structs.replace(config, log=_log_config(config.log, log_flags or {}))
     configure(config.log, node_id=config.node_id)

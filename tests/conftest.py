@@ -16,6 +16,7 @@ from support.cheap_secrets import hash_quickly, keys_made_before
 from support.examples import USUALLY, depend_on_the_test_alone
 
 from holdfast.client import local_node
+from holdfast.common.network.resolver import NODE_NAMES, SERVER_NAMES
 from holdfast.core.audit.broker import AuditBroker
 
 pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.modes", "tiers.durations"]
@@ -55,6 +56,12 @@ os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 os.environ |= {"NO_GCE_CHECK": "true", "CLOUDSDK_CONFIG": "/nonexistent"}
 for _name in [name for name in os.environ if name.startswith(("GOOGLE_APPLICATION_CREDENTIALS", "AZURE_"))]:
     del os.environ[_name]
+
+
+def pytest_runtest_teardown() -> None:
+    """A test must not inherit the addresses of another."""
+    NODE_NAMES.reset()
+    SERVER_NAMES.reset()
 
 
 @pytest.hookimpl(wrapper=True)

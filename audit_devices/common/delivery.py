@@ -16,6 +16,7 @@ from typing import Any, Protocol
 
 import msgspec
 
+from holdfast.common.http import TimedOut
 from holdfast.core.plugin.audit_device import Chain
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
@@ -62,8 +63,11 @@ class Transport(Protocol):
     @property
     def acknowledges(self) -> bool: ...
 
-    async def connect(self) -> bool:
-        """Connect if necessary, and return whether the connection is new. Raises OSError."""
+    async def connect(self, timeout_s: float) -> bool:
+        """Connect if necessary, and return whether the connection is new. Raises OSError.
+
+        timeout_s: for each step after the name lookup.
+        """
         ...
 
     async def send(self, lines: Sequence[bytes]) -> None:
@@ -120,8 +124,7 @@ class Sender:
     async def open(self) -> Sender:
         """Connect and start the sending task. Raises OSError."""
         try:
-            async with asyncio.timeout(self._timeout_s):
-                await self._transport.connect()
+            await self._transport.connect(self._timeout_s)
         except BaseException:
             await self._transport.close()
             raise
@@ -237,9 +240,8 @@ class Sender:
         if clock() < self._rest_until:
             raise ConnectionError("the receiver was unreachable a moment ago")
         try:
-            async with asyncio.timeout(self._timeout_s):
-                if await self._try(again=True):
-                    await self._try(again=False)
+            if await self._try(again=True):
+                await self._try(again=False)
         except (OSError, TimeoutError):
             self._rest_until = clock() + REST_S
             await self._transport.close()
@@ -259,11 +261,12 @@ class Sender:
 
         again: whether a failure on a reused connection may be retried. Any other failure is raised.
         """
-        fresh = await self._transport.connect()
+        fresh = await self._transport.connect(self._timeout_s)
         try:
-            await self._transport.send([*self._recent, *self._unconfirmed] if fresh else self._unconfirmed)
-        except OSError:
-            if fresh or not again:
+            async with asyncio.timeout(self._timeout_s):
+                await self._transport.send([*self._recent, *self._unconfirmed] if fresh else self._unconfirmed)
+        except OSError as error:
+            if fresh or not again or isinstance(error, TimeoutError | TimedOut):
                 raise
             await self._transport.close()
             return True

@@ -5,8 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import ssl
 from collections.abc import Callable, Sequence
 from typing import Protocol
+
+from holdfast.common.network.connect import connect_first, tls_handshake, verifies_name
+from holdfast.common.network.race import socket_address
+from holdfast.common.network.resolver import SERVER_NAMES, Resolved
 
 DATAGRAM_BYTES_MAX = 65_000
 """The line limit for UDP, which leaves space for the framing in one datagram."""
@@ -15,26 +20,41 @@ DATAGRAM_BYTES_MAX = 65_000
 class Streams:
     """A Transport over a byte stream. A successful send means only that the local kernel has accepted the lines.
 
-    opening: the arguments of asyncio.open_connection, or of open_unix_connection if it has `path`.
+    target: a TCP host and port, or the path of a Unix socket.
     frame: converts a line to the bytes to send.
     """
 
-    def __init__(self, opening: dict[str, object], frame: Framing) -> None:
-        self._opening = opening
+    def __init__(self, target: tuple[str, int] | str, frame: Framing, tls: ssl.SSLContext | None = None) -> None:
+        self._target = target
+        self._tls = tls
+        self._address = ""
         self._frame = frame
         self._writer: asyncio.StreamWriter | None = None
         self._watch: asyncio.Task[None] | None = None
         self.acknowledges = False
 
-    async def connect(self) -> bool:
-        if self._writer is not None and self._watch is not None and not self._watch.done():
+    async def connect(self, timeout_s: float) -> bool:
+        if self._watch is not None and not self._watch.done() and not _has_moved(self._target, self._address):
             return False
         await self.close()
-        opened = asyncio.open_unix_connection if "path" in self._opening else asyncio.open_connection
-        reader, self._writer = await opened(**self._opening)  # type: ignore[arg-type]
+        reader, self._writer = await self._open(timeout_s)
         self._writer.transport.set_write_buffer_limits(high=0)  # `drain` returns only once the kernel has everything
         self._watch = asyncio.create_task(_read_to_the_end(reader))
         return True
+
+    async def _open(self, timeout_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        if isinstance(self._target, str):
+            async with asyncio.timeout(timeout_s):
+                return await asyncio.open_unix_connection(self._target)
+        host, port = self._target
+        stream = await connect_first(await _resolve(host, self._tls), port, timeout_s)
+        with contextlib.suppress(OSError):  # the first write reports a reset
+            self._address = stream.getpeername()[0]
+        with tls_handshake():
+            async with asyncio.timeout(timeout_s):
+                return await asyncio.open_connection(
+                    sock=stream, ssl=self._tls, server_hostname=host if self._tls else None
+                )
 
     async def send(self, lines: Sequence[bytes]) -> None:
         assert self._writer is not None
@@ -61,6 +81,14 @@ class Framing(Protocol):
     def __call__(self, line: bytes, /) -> bytes: ...
 
 
+async def _resolve(host: str, tls: ssl.SSLContext | None = None) -> Resolved:
+    return await SERVER_NAMES.resolve_async(host, verified=verifies_name(tls))
+
+
+def _has_moved(target: tuple[str, int] | str, address: str) -> bool:
+    return not isinstance(target, str) and SERVER_NAMES.has_moved(target[0], address)
+
+
 async def _read_to_the_end(reader: asyncio.StreamReader) -> None:
     """Discard received data, and return when the receiver closes the connection."""
     with contextlib.suppress(OSError):
@@ -75,18 +103,21 @@ class Datagrams:
         self._target = target
         self._frame = frame
         self._socket: socket.socket | None = None
+        self._address = ""
         self.acknowledges = False
 
-    async def connect(self) -> bool:
-        if self._socket is not None:
+    async def connect(self, timeout_s: float) -> bool:  # noqa: ARG002
+        if self._socket is not None and not _has_moved(self._target, self._address):
             return False
+        await self.close()
         family: int = socket.AF_UNIX
         address: tuple[object, ...] | str
         if isinstance(self._target, str):
             address = self._target
         else:
-            found = await asyncio.get_running_loop().getaddrinfo(*self._target, type=socket.SOCK_DGRAM)
-            family, _, _, _, address = found[0]
+            host, port = self._target
+            family, address = socket_address((await _resolve(host)).addresses[0], port)
+            self._address = str(address[0])
         opened = socket.socket(family, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
         try:
             opened.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4 * DATAGRAM_BYTES_MAX)

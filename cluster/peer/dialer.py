@@ -14,7 +14,7 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tls import Contexts, Kind, describe, identity
 from holdfast.common.network.connect import connect_first
-from holdfast.common.network.resolver import Resolver
+from holdfast.common.network.resolver import NODE_NAMES
 
 
 class DialFailed(Exception):
@@ -49,7 +49,6 @@ class Dialer:
         limits: PeerLimits,
         counters: Counters,
         sessions: set[Session],
-        resolver: Resolver,
     ) -> None:
         """Create a dialer.
 
@@ -62,7 +61,6 @@ class Dialer:
         self._sessions = sessions
         self._limits = limits
         self._counters = counters
-        self._resolver = resolver
 
     async def dial(self, peer: str, address: str, kind: Kind, owner: SessionOwner) -> Session:
         """Return an open session to `peer`. Raises DialFailed, possibly after `owner` was notified of the session."""
@@ -123,7 +121,8 @@ class Dialer:
         return node_id if kind is Kind.CALL else ""
 
     async def _connect(self, host: str, port: int) -> socket.socket:
-        return await connect_first(await self._resolver.resolve(host, port), self._limits.connect_timeout_s)
+        resolved = await NODE_NAMES.resolve_async(host, verified=True)
+        return await connect_first(resolved, port, self._limits.connect_timeout_s)
 
     def _failed(self, session: Session, cause: str, detail: str) -> DialFailed:
         session.abandon(cause, detail)

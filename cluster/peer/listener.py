@@ -18,6 +18,8 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, describe
+from holdfast.common.network.race import socket_address
+from holdfast.common.network.resolver import resolve_listener
 from holdfast.proto.errors import FailedPrecondition
 
 _BACKLOG = 512
@@ -66,9 +68,8 @@ class Listener:
         loop = asyncio.get_running_loop()
         host, port = split_address(self._bind)
         try:
-            addresses = await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-            for family, _, _, _, address in dict.fromkeys(addresses):
-                self._sockets.append(_listening(family, address))
+            for address in await asyncio.to_thread(resolve_listener, host):
+                self._sockets.append(_listening(*socket_address(address, port)))
         except OSError as error:
             self._close_sockets()
             raise FailedPrecondition(f"The peer port {self._bind} cannot be opened: {error.strerror}.") from None

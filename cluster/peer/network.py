@@ -30,7 +30,6 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, PeerStats, RateLimitedLog
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, Kind, PeerTls, load_contexts, remote_contexts
-from holdfast.common.network.resolver import Resolver
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 REMOTE_CONNECT_S = 5.0
@@ -114,9 +113,7 @@ class PeerNetwork:
             counters=self._counters,
             log=self._quiet,
         )
-        self._resolver = Resolver()
         self._dialer = Dialer(
-            resolver=self._resolver,
             contexts=self._current_contexts,
             judge=judge,
             limits=self._limits,
@@ -333,7 +330,6 @@ class PeerNetwork:
             limits=limits,
             counters=self._counters,
             sessions=self._sessions,
-            resolver=self._resolver,
         )
 
     def _admits(self, node_id: str, kind: Kind) -> bool:

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX
-from holdfast.common.network.resolver import LookupFailed
+from holdfast.common.network.errors import LookupFailed, failed_step
 from holdfast.proto.errors import FailedPrecondition
 
 REMOTE_NAME = "remote.holdfast"
@@ -223,9 +223,9 @@ def describe(error: BaseException | None) -> tuple[str, str]:
         reason = error.reason or "unknown"
         return ("refused_by_peer" if "ALERT" in reason else "tls"), reason
     if isinstance(error, LookupFailed):
-        return "name_lookup", str(error)
+        return "name_lookup", error.detail
     if isinstance(error, TimeoutError):
-        return "timeout", ""
+        return "timeout", failed_step(error) or "connected, but the peer did not respond"
     if isinstance(error, ConnectionRefusedError):
         return "connection_refused", ""
     if isinstance(error, OSError):

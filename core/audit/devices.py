@@ -42,8 +42,8 @@ from holdfast.storage.transaction import Transaction
 REOPEN_S = 1.0
 """The delay before retrying a device that failed to open, in seconds."""
 
-TEST_S = 5.0
-"""The timeout for a device's test entry, in seconds."""
+TEST_S = 8.0
+"""The timeout for a device's test entry, in seconds. Its lookup may spend five on a dead name server."""
 
 _CHAIN_PURPOSE = b"holdfast/audit/chain/1"
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import Self, TypeVar
 
 from holdfast.common import http
+from holdfast.common.network.errors import failed_step
 from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.destinations import Outcome
 
@@ -55,7 +56,7 @@ class Attempt:
         outcome = self._find_outcome(error)
         if outcome is Outcome.TIMED_OUT and destinations.clock() - self._began_s < self.patience_s * _TIMER_TOLERANCE:
             outcome = Outcome.ABANDONED
-        reason = "timed out" if outcome is Outcome.TIMED_OUT else "connection failed"
+        reason = failed_step(error) or ("timed out" if outcome is Outcome.TIMED_OUT else "connection failed")
         if outcome is Outcome.FAILED and isinstance(error, http.HttpError):
             reason = str(error)
         if outcome is Outcome.TIMED_OUT and self.may_wait_for_user:

@@ -48,7 +48,7 @@ def request(
 
     def send() -> http.Response:
         if not connection.is_open:
-            connection.connect(min(limits.connect_s, limits.idle_s, expires_s - time.monotonic()))
+            connection.connect(min(limits.connect_s, limits.idle_s), expires_s - time.monotonic())
         before_send()
         attempt.patience_s = min(limits.idle_s, max(limits.total_s, attempts.PATIENCE_S))
         remaining = replace(limits, total_s=expires_s - time.monotonic())

@@ -34,14 +34,14 @@ class PoolKey(NamedTuple):
 
 
 class PooledConnection(http.Connection):
-    """A connection that counts as dropped once it has been idle for too long."""
+    """A connection that counts as dropped once it has been idle, or open, for too long."""
 
     idle_since_s = 0.0
 
     @property
     def is_connected(self) -> bool:
         """Whether the connection can be reused."""
-        return time.monotonic() - self.idle_since_s < IDLE_S and super().is_connected
+        return time.monotonic() - self.idle_since_s < IDLE_S and not self.is_too_old and super().is_connected
 
 
 class Pools:

@@ -7,13 +7,16 @@ mechanisms use the node's cloud or Kerberos identity. It receives only the hosts
 from __future__ import annotations
 
 import contextlib
+import math
 import re
+import socket
 import ssl
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import unquote, unquote_plus
 
 import pymongo
+from pymongo import _csot, pool_shared
 from pymongo.errors import (
     ConfigurationError,
     ConnectionFailure,
@@ -21,12 +24,15 @@ from pymongo.errors import (
     PyMongoError,
     ServerSelectionTimeoutError,
 )
+from pymongo.pool_options import PoolOptions
 from pymongo.synchronous.pool import Pool
 from pymongo.uri_parser import parse_uri
 
 from holdfast.common.memory_file import memory_file
-from holdfast.common.tls import VERIFY_FLAGS
-from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.common.network.connect import open_socket, verifies_name
+from holdfast.common.network.errors import failed_step
+from holdfast.common.tls import VERIFY_FLAGS, describe_failure
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.mongodb_statements import ADMIN, check_database
@@ -102,6 +108,21 @@ class _TcpPool(Pool):
         if self.address[0].endswith(".sock"):
             raise ConnectionFailure("the member's address is a Unix socket")
         return super().connect(*args, **kwargs)
+
+
+def _open_socket(address: tuple[str, int | None], options: PoolOptions) -> socket.socket:
+    """Connect for PyMongo, which takes no socket, and would give the first address all the time."""
+    remaining_s = _csot.remaining()
+    return open_socket(
+        address[0],
+        address[1] or 27017,
+        verified=verifies_name(options._ssl_context),  # type: ignore[arg-type]  # noqa: SLF001
+        timeout_s=options.connect_timeout or SIDE_EFFECT_S,
+        total_s=math.inf if remaining_s is None else remaining_s,
+    )
+
+
+pool_shared._create_connection = _open_socket  # noqa: SLF001
 
 
 def parse_url(target: Target) -> Url:
@@ -190,6 +211,10 @@ def _log_in(url: Url, target: Target, until: Deadline, stack: contextlib.ExitSta
         try:
             with pymongo.timeout(until.remaining_s() * 2 / 3):
                 client.admin.command("ping")
+        except ServerSelectionTimeoutError as error:
+            members = client.topology_description.server_descriptions().values()
+            error.__context__ = next((each.error for each in members if failed_step(each.error)), None)
+            raise
         except OperationFailure as error:
             if error.code != _AUTHENTICATION_FAILED:
                 raise
@@ -230,6 +255,6 @@ def _connection_error(error: Exception) -> HoldfastError:
             " and the server's version"
         )
     return Unreachable(
-        f"the database cannot be reached ({type(error).__name__}): check the address in connection_url, the TLS"
+        f"the database cannot be reached ({describe_failure(error)}): check the address in connection_url, the TLS"
         " settings and tls_ca, and that the server has a primary"
     )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import socket
 import ssl
 from typing import Any, NamedTuple
 from urllib.parse import parse_qsl
@@ -11,9 +10,9 @@ from urllib.parse import parse_qsl
 import pymysql
 from pymysql.constants import CLIENT, CR
 
-from holdfast.common.tls import tls_reason
+from holdfast.common.tls import describe_failure, tls_reason
 from holdfast.core.outbound.destinations import join_address
-from holdfast.core.outbound.threads import shut_down_at_deadline
+from holdfast.core.outbound.sockets import open_for_caller
 from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.attempts import login_attempt
@@ -140,10 +139,8 @@ def _log_in(dsn: Dsn, target: Target, password: bytes, timeout_s: int) -> Any:
         write_timeout=timeout_s,
         defer_connect=True,
     )
-    stream = socket.create_connection((dsn.host, dsn.port), timeout_s)
-    stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    stream = open_for_caller(dsn.host, dsn.port, verified=dsn.tls == "true", timeout_s=timeout_s)
     try:
-        shut_down_at_deadline(stream)
         connection.connect(stream)
     except BaseException:
         stream.close()
@@ -175,6 +172,6 @@ def _connection_error(error: Exception) -> HoldfastError:
     if number and not CR.CR_ERROR_FIRST <= number < 3000 and number not in (1040, 1053):  # 1040, 1053: full, stopping
         return FailedPrecondition(f"the database rejected the connection (error {number}): check connection_url")
     return Unreachable(
-        f"the database cannot be reached ({type(error).__name__}): check the address in connection_url and that the"
+        f"the database cannot be reached ({describe_failure(error)}): check the address in connection_url and that the"
         " server is running"
     )

@@ -5,19 +5,24 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import ipaddress
 import itertools
 import os
 import re
+import time
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
 from urllib.parse import unquote
+from weakref import WeakKeyDictionary
 
 import psycopg
 from psycopg import conninfo, errors, pq
 
 from holdfast.common.memory_file import memory_file
+from holdfast.common.network.address_file import is_numeric
+from holdfast.common.network.connect import find_reachable, is_too_old
+from holdfast.common.network.race import KEEPALIVE_PROBES, KEEPALIVE_S
+from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.threads import run_in_thread
@@ -77,6 +82,8 @@ _TLS_REASONS = (
 
 _IDLE_TIMEOUT_S = 5.0
 
+_KEEPALIVE = {"keepalives_idle": KEEPALIVE_S, "keepalives_interval": KEEPALIVE_S, "keepalives_count": KEEPALIVE_PROBES}
+
 
 class ConnectionPool:
     """A pool of recently used connections. Connecting costs more than creating a user."""
@@ -84,6 +91,7 @@ class ConnectionPool:
     def __init__(self) -> None:
         self._idle: dict[Target, dict[asyncio.Task[None], Any]] = {}
         """The idle connections, each under the task that measures its idle time."""
+        self._opened_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
 
     @contextlib.asynccontextmanager
     async def connection(self, target: Target, until: Deadline, *, reconnect: bool = False) -> AsyncIterator[Any]:
@@ -91,6 +99,7 @@ class ConnectionPool:
         connection = None if reconnect else await self._take(target)
         if connection is None:
             connection = await connect(target, until)
+            self._opened_s[connection] = time.monotonic()
         try:
             yield connection
         except BaseException:
@@ -107,7 +116,8 @@ class ConnectionPool:
         while idle := self._idle.get(target):
             expiry, connection = idle.popitem()
             try:
-                if expiry.get_loop() is loop:
+                is_old = is_too_old(connection.info.host, self._opened_s[connection])
+                if expiry.get_loop() is loop and not is_old:
                     expiry.cancel()
                     await connection.execute(b"DISCARD ALL")
                     return connection
@@ -131,12 +141,13 @@ async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
     """Open a connection, trying each server and password. overrides: libpq parameters. Raises NothingDone."""
     with tls_files(target) as files:
         overrides |= files
-        servers = prefer_working(_split_servers(parse_url(target, "")), _address)
+        parameters = parse_url(target, "")
+        servers = prefer_working(_split_servers(parameters), _address)
         failures: list[HoldfastError] = []
         for number, server in enumerate(servers):
             try:
                 with login_attempt(_address(server), errors.ConnectionTimeout):
-                    addresses = await _resolve(server)
+                    addresses = await locate(parameters | server, until, len(servers) - number)
                     return await _log_in(target, addresses | overrides, until, len(servers) - number)
             except NothingDone as nothing:
                 failures.append(nothing.error)
@@ -152,26 +163,55 @@ def tls_files(target: Target) -> Iterator[dict[str, str]]:
         yield {option: files.enter_context(memory_file(pem.encode())) for option, pem in pems.items() if pem}
 
 
-async def _resolve(server: dict[str, str]) -> dict[str, str]:
-    """Add the IP addresses. The library would use the event loop's two resolver threads, which the peers also need."""
-    with contextlib.suppress(ValueError):
-        ipaddress.ip_address(server.get("hostaddr") or server.get("host", ""))
-        return server
-    try:
-        resolved = await run_in_thread(conninfo.conninfo_attempts, server)
-    except errors.Error as error:
-        raise NothingDone(connection_error(error)) from None
-    except Overloaded as error:
-        raise NothingDone(error) from None
-    names = {name for each in resolved for name in each}  # an empty value would override libpq's variable
-    return {name: ",".join(str(each.get(name, "")) for each in resolved) for name in names & {*server, "hostaddr"}}
+async def locate(parameters: dict[str, Any], until: Deadline, servers_left: int = 1) -> dict[str, str]:
+    """Return the address parameters, with each name's reachable addresses in `hostaddr`. Raises NothingDone.
+
+    libpq takes no socket. It still verifies the certificate against `host`.
+    """
+    hosts = _split_hosts(parameters)
+    if not any(map(_needs_lookup, hosts)):
+        return _address_parameters(parameters)
+    located: list[dict[str, str]] = []
+    for host in hosts:
+        if not _needs_lookup(host):
+            located.append(host)
+            continue
+        try:
+            find = functools.partial(
+                find_reachable,
+                host["host"],
+                int(host.get("port") or os.environ.get("PGPORT") or 5432),
+                verified=parameters.get("sslmode") == "verify-full",
+                timeout_s=_connect_timeout_s(parameters, until, servers_left * len(hosts)),
+                total_s=until.remaining_s(),
+            )
+            located += [host | {"hostaddr": address} for address in await run_in_thread(find)]
+        except Overloaded as error:
+            raise NothingDone(error) from None
+        except (OSError, ValueError) as error:
+            if host is hosts[-1] and not located:
+                problem = f"cannot be reached ({describe_failure(error)}): check the host and port in connection_url"
+                raise NothingDone(Unreachable(f"the database {problem}")) from None
+    names = {name for host in located for name in host}  # an empty value would override libpq's variable
+    return {name: ",".join(host.get(name, "") for host in located) for name in names}
+
+
+def _needs_lookup(host: dict[str, str]) -> bool:
+    name = host.get("host", "")
+    if host.get("hostaddr", os.environ.get("PGHOSTADDR")):
+        return False
+    return bool(name) and not name.startswith(("/", "@")) and not is_numeric(name)
+
+
+def _connect_timeout_s(parameters: dict[str, Any], until: Deadline, servers_left: int) -> int:
+    timeout_s = max(1, int(until.remaining_s() / servers_left))
+    return min(timeout_s, int(parameters.get("connect_timeout", 0)) or timeout_s)
 
 
 async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, servers_left: int) -> Any:
     for number, password in enumerate(target.passwords, 1):
-        parameters = {**parse_url(target, password), **overrides}
-        timeout_s = max(1, int(until.remaining_s() / servers_left))
-        parameters["connect_timeout"] = min(timeout_s, int(parameters.get("connect_timeout", 0)) or timeout_s)
+        parameters: dict[str, Any] = {**_KEEPALIVE, **parse_url(target, password), **overrides}
+        parameters["connect_timeout"] = _connect_timeout_s(parameters, until, servers_left)
         try:
             return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
         except errors.Error as error:
@@ -182,12 +222,20 @@ async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, se
 
 def _split_servers(parameters: dict[str, Any]) -> list[dict[str, str]]:
     """Return the address parameters of each server, or of all at once if the library has to choose among them."""
-    combined = {name: parameters[name] for name in ("host", "hostaddr", "port") if parameters.get(name)}
     if parameters.get("load_balance_hosts") == "random" or parameters.get("target_session_attrs") == "prefer-standby":
-        return [combined]
+        return [_address_parameters(parameters)]
+    return _split_hosts(parameters) or [_address_parameters(parameters)]
+
+
+def _address_parameters(parameters: dict[str, Any]) -> dict[str, str]:
+    return {name: parameters[name] for name in ("host", "hostaddr", "port") if name in parameters}
+
+
+def _split_hosts(parameters: dict[str, Any]) -> list[dict[str, str]]:
+    combined = {name: value for name, value in _address_parameters(parameters).items() if value}
     columns = {name: value.split(",") for name, value in combined.items() if name != "port" or "," in value}
     if len({len(column) for column in columns.values()}) > 1:  # the library reports the mismatch
-        return [combined]
+        return []
     return [combined | dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 

@@ -11,10 +11,9 @@ from typing import Any
 import psycopg
 from psycopg import conninfo, errors
 
-from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.plugin.side_effects import Deadline
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database.driver import Target
-from holdfast.engines.database.postgresql_connections import connection_error, parse_url, tls_files
+from holdfast.engines.database.postgresql_connections import connection_error, locate, parse_url, tls_files
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 
 _SSL_MODES = {"prefer": ("require", "disable"), "allow": ("disable", "require")}
@@ -28,7 +27,7 @@ async def try_login(target: Target, until: Deadline) -> None:
     """Log in with the current password. Raises TimeoutError, and the errors of a `Probe`."""
     failure: HoldfastError = Unavailable("connection_url names no server")
     with tls_files(target) as files:
-        for parameters in await _list_attempts(parse_url(target, target.passwords[0]) | files):
+        for parameters in await _list_attempts(parse_url(target, target.passwords[0]) | files, until):
             parameters["connect_timeout"] = max(1, int(until.remaining_s()))
             try:
                 connection = await psycopg.AsyncConnection.connect(**parameters)
@@ -46,10 +45,12 @@ async def try_login(target: Target, until: Deadline) -> None:
     raise failure
 
 
-async def _list_attempts(parameters: dict[str, Any]) -> list[dict[str, Any]]:
+async def _list_attempts(parameters: dict[str, Any], until: Deadline) -> list[dict[str, Any]]:
     """Return parameters that each make exactly one connection, in the library's order."""
     try:
-        servers = await run_in_thread(conninfo.conninfo_attempts, parameters)
+        servers = conninfo.conninfo_attempts(parameters | await locate(parameters, until))
+    except NothingDone as nothing:
+        raise nothing.error from None
     except errors.Error as error:
         raise connection_error(error) from None
     default = "verify-full" if parameters.get("sslrootcert") == "system" else "prefer"

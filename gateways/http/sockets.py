@@ -10,6 +10,8 @@ import socket
 from pathlib import Path
 from typing import Any
 
+from holdfast.common.network.race import socket_address
+from holdfast.common.network.resolver import resolve_listener
 from holdfast.gateways.http.settings import ListenerSettings
 
 BACKLOG = 4096
@@ -22,7 +24,7 @@ KEEPALIVE_INTERVAL_S = 5
 def bind_tcp(address: tuple[str, int]) -> list[socket.socket]:
     """Return a listening socket for each IP address of the host. Raises OSError."""
     host, port = address
-    addresses = {(family, where) for family, _, _, _, where in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+    addresses = {socket_address(each, port) for each in resolve_listener(host)}
     with contextlib.ExitStack() as undo:
         sockets = [undo.enter_context(socket.socket(family)) for family, _ in sorted(addresses)]
         for bound, (_, where) in zip(sockets, sorted(addresses), strict=True):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import socket
 from collections.abc import Awaitable, Callable
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -15,6 +14,7 @@ import structlog
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.common.network.resolver import NODE_NAMES
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -282,8 +282,8 @@ async def _resolve(address: str) -> list[str]:
     host, port = parse_address(address)
     try:
         async with asyncio.timeout(TIMEOUT_S):
-            found = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+            resolved = await NODE_NAMES.resolve_async(host, verified=True)
+    except (OSError, ValueError):
         return [address]
-    hosts = sorted({str(entry[4][0]) for entry in found})[:ADDRESSES_MAX]
+    hosts = sorted(resolved.addresses)[:ADDRESSES_MAX]
     return [f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}" for ip in hosts]

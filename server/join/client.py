@@ -23,6 +23,9 @@ from cryptography.x509.oid import NameOID
 from google.rpc import error_details_pb2  # type: ignore[import-untyped]
 from grpc_status import rpc_status
 
+from holdfast.common.network.connect import open_socket, tls_handshake
+from holdfast.common.network.libraries import grpc_target
+from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import (
     AlreadyExists,
     FailedPrecondition,
@@ -131,16 +134,17 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
     """Fetch the CA (PEM) that signed an address's certificate. Raises Unavailable, or WrongCluster if the fingerprint
     differs.
     """
-    host, port = parse_address(address)
+    target, options = _locate(address)
     try:
-        leaf_pem = ssl.get_server_certificate((host, port), timeout=CONNECT_S)
+        leaf_pem = _fetch_certificate(address)
     except (OSError, ValueError) as error:
         advice = f". If that node has tls_disable: {TLS_REQUIRED}" if isinstance(error, ssl.SSLError) else ""
-        raise Unavailable(f"no TLS server responds at {address} ({type(error).__name__}){advice}") from None
+        raise Unavailable(f"no TLS server responds at {address} ({describe_failure(error)}){advice}") from None
     leaf = x509.load_pem_x509_certificate(leaf_pem.encode())
     # gRPC accepts the pinned leaf certificate as a root; the override satisfies host name verification.
-    options = [("grpc.ssl_target_name_override", name) for name in _names(leaf)[:1]]
-    with grpc.secure_channel(address, grpc.ssl_channel_credentials(leaf_pem.encode()), options) as channel:
+    if names := _names(leaf):
+        options["grpc.ssl_target_name_override"] = names[0]
+    with grpc.secure_channel(target, grpc.ssl_channel_credentials(leaf_pem.encode()), [*options.items()]) as channel:
         response = _called(
             address, lambda: JoinServiceStub(channel).CaCertificate(pb.CaCertificateRequest(), timeout=CALL_S)
         )
@@ -158,6 +162,24 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
             " intercepted, or the cluster's CA was replaced: create a new token"
         )
     return response.certificate
+
+
+def _locate(address: str) -> tuple[str, dict[str, str]]:
+    try:
+        return grpc_target(address, CONNECT_S)
+    except (OSError, ValueError) as error:
+        raise Unavailable(f"no TLS server responds at {address} ({describe_failure(error)})") from None
+
+
+def _fetch_certificate(address: str) -> str:
+    """Return a server's certificate in PEM, without verifying it."""
+    host, port = parse_address(address)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    stream = open_socket(host, port, verified=False, timeout_s=CONNECT_S)
+    with stream, tls_handshake(), context.wrap_socket(stream, server_hostname=host) as session:
+        return ssl.DER_cert_to_PEM_cert(session.getpeercert(binary_form=True) or b"")
 
 
 def _names(leaf: x509.Certificate) -> list[str]:
@@ -178,7 +200,8 @@ def _redeem(
         cluster_address=wanted.cluster_address,
         api_address=wanted.api_address,
     )
-    with grpc.secure_channel(address, grpc.ssl_channel_credentials(authority)) as channel:
+    target, options = _locate(address)
+    with grpc.secure_channel(target, grpc.ssl_channel_credentials(authority), [*options.items()]) as channel:
         try:
             grpc.channel_ready_future(channel).result(timeout=CONNECT_S)
         except grpc.FutureTimeoutError:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from holdfast.cluster.seal.providers.contract import (
@@ -22,6 +23,8 @@ from holdfast.cluster.seal.providers.contract import (
 from holdfast.cluster.seal.providers.credentials import GcpCkmsCredentials, read_private
 from holdfast.cluster.seal.providers.urls import check_https
 from holdfast.common.google_credentials import parse_credentials
+from holdfast.common.network.libraries import grpc_target
+from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import describe_failure
 
 _PART = re.compile(r"[0-9A-Za-z_.:-]{1,63}")
@@ -72,7 +75,12 @@ class GcpCkmsProvider:
         request = {"name": self._key, "additional_authenticated_data": associated_data, **data}
         options = {"api_endpoint": self._endpoint} if self._endpoint else None
         try:
-            client = kms_v1.KeyManagementServiceClient(credentials=self._credentials(), client_options=options)
+            transport: Any = kms_v1.KeyManagementServiceClient.get_transport_class("grpc")
+            client = kms_v1.KeyManagementServiceClient(
+                credentials=self._credentials(),
+                client_options=options,
+                transport=partial(transport, channel=partial(_open_channel, transport)),
+            )
             with client:
                 # Disable the SDK's retries, which would use up the deadline of the whole call.
                 return getattr(client, operation)(request=request, retry=None, timeout=SOCKET_TIMEOUT_S)
@@ -106,6 +114,20 @@ class GcpCkmsProvider:
                 f"{self._credentials_file} is not a Google credentials file of the type service_account,"
                 " external_account, impersonated_service_account or authorized_user",
             ) from None
+
+
+def _open_channel(transport: Any, address: str, *, options: list[tuple[str, Any]], **arguments: Any) -> Any:
+    """Create the SDK's channel. gRPC would resolve the name within the call's timeout, and remember nothing."""
+    proxy = node_proxy()
+    if proxy is not None and proxy.server_for("https", address.rpartition(":")[0].strip("[]")):
+        return transport.create_channel(address, options=options, **arguments)
+    try:
+        target, naming = grpc_target(address, SOCKET_TIMEOUT_S)
+    except (OSError, ValueError) as error:
+        problem = f"Cloud KMS cannot be reached ({describe_failure(error)}); check the network"
+        raise ProviderError(Health.UNREACHABLE, problem) from None
+    options = [*options, *naming.items(), ("grpc.enable_http_proxy", 0)]
+    return transport.create_channel(target, options=options, **arguments)
 
 
 def _error_of(code: str, *, unwraps: bool) -> ProviderError:

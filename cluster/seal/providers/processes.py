@@ -38,7 +38,8 @@ _answers = msgspec.msgpack.Decoder(ProviderResponse)
 class ProviderProcesses:
     """Runs each auto-unseal provider call in a subprocess, one at a time per provider, as HSMs allow few sessions.
 
-    memory: a file that persists the digests of rejected credentials across restarts.
+    memory: a file that persists the digests of rejected credentials across restarts. The addresses of the
+    providers' servers are stored beside it.
     """
 
     def __init__(self, *, timeout_s: float = CALL_TIMEOUT_S, worker: str = WORKER, memory: Path | None = None) -> None:
@@ -46,12 +47,15 @@ class ProviderProcesses:
         self._worker = worker
         self._turns: dict[str, asyncio.Lock] = {}
         self._spent = RejectedCredentials(memory)
+        self._address_file = "" if memory is None else str(memory.with_name("seal-addresses.json"))
 
     async def run(self, order: ProviderRequest) -> bytes:
         name = order.name
         try:
             async with asyncio.timeout(self._timeout_s), self._turns.setdefault(name, asyncio.Lock()):
-                order = msgspec.structs.replace(order, spent=self._spent.of(name), seconds=self._timeout_s)
+                order = msgspec.structs.replace(
+                    order, spent=self._spent.of(name), seconds=self._timeout_s, address_file=self._address_file
+                )
                 answer, code = await self._process(order)
         except TimeoutError:
             raise ProviderError(

@@ -30,6 +30,8 @@ class ProviderRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     binding: Binding
     spent: str = ""
     seconds: float = 0.0
+    address_file: str = ""
+    """Where the workers remember the addresses of their servers."""
 
     def __repr__(self) -> str:
         return f"<ProviderRequest {self.operation} by {self.name}>"

@@ -127,8 +127,8 @@ class TransitProvider:
                 Health.MISCONFIGURED,
                 f"the transit server's certificate is not trusted ({error}); check ca_file and address",
             ) from None
-        except http.TimedOut:
-            raise ProviderError(Health.TIMEOUT, "the transit server did not respond in time") from None
+        except http.TimedOut as error:
+            raise ProviderError(Health.TIMEOUT, f"the transit server did not respond in time ({error})") from None
         except http.HttpError as error:
             raise ProviderError(Health.UNREACHABLE, f"the transit server cannot be reached ({error})") from None
         return response.status, response.body

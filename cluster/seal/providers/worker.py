@@ -10,6 +10,8 @@ import math
 import os
 import signal
 import sys
+import time
+from pathlib import Path
 
 import msgspec
 
@@ -18,6 +20,8 @@ from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
 from holdfast.cluster.seal.providers.references import with_references_resolved
 from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
+from holdfast.common.network.libraries import route_urllib3
+from holdfast.common.network.resolver import SERVER_NAMES
 
 _SPARE_S = 2
 
@@ -41,7 +45,14 @@ def main() -> None:
     order = msgspec.msgpack.decode(sys.stdin.buffer.read(), type=ProviderRequest)
     signal.alarm(math.ceil(order.seconds) + _SPARE_S)  # exit even if the node died and cannot kill this process
     out = own_output()
-    out.write(msgspec.msgpack.encode(call_provider(order)))
+    route_urllib3()
+    if order.address_file:
+        SERVER_NAMES.persist_in(Path(order.address_file))
+    expires_s = time.monotonic() + order.seconds - _SPARE_S
+    response = call_provider(order)
+    if response.data is None:  # a remembered address may be the cause, and the next worker would use it again
+        SERVER_NAMES.wait_for_lookups(expires_s - time.monotonic())
+    out.write(msgspec.msgpack.encode(response))
     out.close()
     os._exit(0)  # skip unloading libraries, which may crash after the response is sent
 

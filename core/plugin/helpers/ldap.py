@@ -15,11 +15,13 @@ from typing import Annotated, Any, TypeVar
 import msgspec
 
 from holdfast.common.insecure import Risk, is_loopback
+from holdfast.common.network.connect import tls_handshake
+from holdfast.common.network.errors import failed_step
 from holdfast.common.tls import describe_failure, load_client_certificate
 from holdfast.core.outbound import attempts
 from holdfast.core.outbound.destinations import Outcome, url_address
 from holdfast.core.outbound.failures import transport_error
-from holdfast.core.outbound.threads import shut_down_at_deadline
+from holdfast.core.outbound.sockets import open_for_caller
 from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.declared import Written, no_effect, updated
@@ -273,7 +275,8 @@ def translate_failure(error: Exception) -> Unavailable:
     """Return the error for what `connected`, or a request on its connection, has raised."""
     from ldap3.core.exceptions import LDAPCommunicationError, LDAPOperationResult, LDAPResponseTimeoutError
 
-    reason = "timed out" if attempts.is_caused_by(error, TimeoutError) else describe_failure(error)
+    is_timeout = attempts.is_caused_by(error, TimeoutError)
+    reason = failed_step(error) or ("timed out" if is_timeout else describe_failure(error))
     if isinstance(error, LDAPOperationResult):
         if error.result in _OUTAGE_RESULTS:
             return Unreachable(f"the LDAP server cannot serve requests now ({reason}): retry later")
@@ -283,14 +286,25 @@ def translate_failure(error: Exception) -> Unavailable:
     return NotAttempted(f"the LDAP request cannot be sent ({reason}): check the configuration")
 
 
+def _attach(connection: Any, stream: socket.socket) -> None:
+    """Open an ldap3 connection over a socket, instead of letting it connect."""
+    connection.strategy.no_real_dsa = True
+    connection.open(read_server_info=False)
+    connection.strategy.no_real_dsa = False
+    stream.settimeout(connection.receive_timeout)
+    connection.socket = stream
+    connection.closed = False
+    connection.listening = True
+
+
 def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
     """Open an ldap3 connection, with TLS if the URL or `starttls` asks for it.
 
-    Raises ssl.SSLError if the handshake fails, and otherwise whatever ldap3 raises."""
+    Raises OSError if connecting or the handshake fails, and otherwise whatever ldap3 raises."""
     import ldap3
     from ldap3.core.exceptions import LDAPException
 
-    failures: list[ssl.SSLError] = []
+    failures: list[OSError] = []
 
     class Tls(ldap3.Tls):
         """ldap3's own host name check depends on the Python version: from 3.12 it ignores IP addresses."""
@@ -298,18 +312,25 @@ def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
         def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:  # noqa: ARG002, FBT001
             try:
                 context = endpoint.tls_context()
-                connection.socket = context.wrap_socket(connection.socket, server_hostname=connection.server.host)
-            except ssl.SSLError as error:
+                with tls_handshake():
+                    connection.socket = context.wrap_socket(connection.socket, server_hostname=connection.server.host)
+            except OSError as error:
                 failures.append(error)
                 raise
 
-    connection.server.tls = Tls()
+    server = connection.server
+    server.tls = Tls()
+    stream = open_for_caller(
+        server.host,
+        server.port,
+        verified=(server.ssl or endpoint.starttls) and not endpoint.insecure_tls,
+        timeout_s=server.connect_timeout or endpoint.connection_timeout,
+    )
+    _attach(connection, stream)
     try:
-        connection.open()
-        shut_down_at_deadline(connection.socket)
-        # Otherwise the first request waits 40 ms for the acknowledgment of the TLS handshake.
-        connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if endpoint.starttls and not connection.server.ssl:
+        if server.ssl:
+            server.tls.wrap_socket(connection)
+        elif endpoint.starttls:
             connection.start_tls()
     except LDAPException:
         if failures:  # ldap3 replaces the error with one that has lost the reason

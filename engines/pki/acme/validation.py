@@ -7,6 +7,7 @@ resolution, and the connection goes to the checked address, which defeats DNS re
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
 import ipaddress
 import socket
@@ -17,6 +18,8 @@ from importlib import import_module
 from typing import Any
 
 from holdfast.common import http
+from holdfast.common.network.connect import connect_first
+from holdfast.common.network.resolver import Resolved
 from holdfast.common.proxy import IpAddress, is_local, unmapped
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.threads import run_in_thread
@@ -95,13 +98,21 @@ async def _ask_host(challenge: Challenge, port: int, fetch: Callable[[str], Awai
             "connection", "the host has no address that validation may contact: check allowed_addresses in config/acme"
         )
     failure = Problem("connection", "the host does not respond")
-    for address in addresses[:_ADDRESSES_MAX]:
+    for address in await _reachable_first([str(each) for each in addresses[:_ADDRESSES_MAX]], port):
         try:
             async with asyncio.timeout(STEP_S):
-                return await fetch(str(address))
+                return await fetch(address)
         except (http.HttpError, OSError) as error:
             failure = Problem("connection", f"the host does not respond on port {port} ({http.translate(error)})")
     raise failure
+
+
+async def _reachable_first(addresses: list[str], port: int) -> list[str]:
+    if len(addresses) > 1:
+        with contextlib.suppress(OSError), await connect_first(Resolved(addresses), port, STEP_S / 2) as stream:
+            winner = stream.getpeername()[0]
+            return sorted(addresses, key=lambda address: address != winner)
+    return addresses
 
 
 async def _addresses(challenge: Challenge) -> list[IpAddress]:
@@ -113,8 +124,8 @@ async def _addresses(challenge: Challenge) -> list[IpAddress]:
         if challenge.resolver:
             answers = await (await _lookups()).addresses(challenge.host, challenge.resolver, STEP_S)
             return [ipaddress.ip_address(entry) for entry in answers]
-        # The event loop has only two resolver threads, which the connections to peers also need.
-        async with asyncio.timeout(STEP_S):
+        # A remembered address would not prove control of the name. A dead name server costs a whole step.
+        async with asyncio.timeout(2 * STEP_S):
             with in_lane(challenge.host):
                 address_infos = await run_in_thread(socket.getaddrinfo, challenge.host, None, 0, socket.SOCK_STREAM)
         return [ipaddress.ip_address(entry[4][0]) for entry in address_infos]

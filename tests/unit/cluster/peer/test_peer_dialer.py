@@ -12,7 +12,6 @@ from holdfast.cluster.peer.dialer import Dialer
 from holdfast.cluster.peer.session import Session, accept_any_lineage
 from holdfast.cluster.peer.stats import Counters
 from holdfast.cluster.peer.tls import Kind, load_contexts
-from holdfast.common.network.resolver import Resolver
 
 
 class CancellingOwner:
@@ -41,7 +40,6 @@ async def test_dial_cancelled_at_end_of_handshake_closes_its_session(certs: Cert
         limits=patient(),
         counters=Counters(),
         sessions=sessions,
-        resolver=Resolver(),
     )
     client, server = contexts.clients[Kind.RAFT], certs.context("node-2", Kind.RAFT, server=True)
 

@@ -1,37 +1,13 @@
 """Peers with DNS names connect despite a slow or dead name server, a dead address or a move."""
 
-import contextlib
 import socket
-import threading
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
+from support.names import NAME, NameServer, silent_address
 from support.peers import Certs, Node, eventually, node, patient
 
 from holdfast.cluster.peer.dialer import DialFailed
-
-NAME = "node-2.test"
-
-
-class NameServer:
-    """Replaces the system's answers for NAME. A lookup blocks while `responds` is clear."""
-
-    def __init__(self) -> None:
-        self.addresses = ["127.0.0.1"]
-        self.responds = threading.Event()
-        self.responds.set()
-        self.lookups = 0
-        self._system = socket.getaddrinfo
-
-    def look_up(self, host: str, *arguments: Any, **options: Any) -> list[Any]:
-        if host != NAME:
-            return self._system(host, *arguments, **options)
-        self.lookups += 1
-        self.responds.wait()
-        if not self.addresses:
-            raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
-        return [result for address in self.addresses for result in self._system(address, *arguments, **options)]
 
 
 @pytest.fixture
@@ -44,13 +20,6 @@ def names(monkeypatch: pytest.MonkeyPatch) -> Iterator[NameServer]:
 
 def port_of(peer: Node) -> int:
     return int(peer.network.address.rpartition(":")[2])
-
-
-@contextlib.contextmanager
-def silent_address(host: str, port: int) -> Iterator[None]:
-    """Fill a listener's backlog, so that the kernel drops further connection requests."""
-    with socket.create_server((host, port), backlog=0), socket.create_connection((host, port)):
-        yield
 
 
 @pytest.mark.parametrize("outage", ["hangs", "fails"])

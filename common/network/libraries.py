@@ -1,0 +1,45 @@
+"""Makes urllib3, which the clouds' SDKs use, and gRPC connect like everything else."""
+
+from __future__ import annotations
+
+import math
+import socket
+import ssl
+from typing import Any
+from urllib.parse import urlsplit
+
+from urllib3.connection import HTTPConnection, HTTPSConnection
+from urllib3.exceptions import ConnectTimeoutError, NewConnectionError
+from urllib3.util import resolve_cert_reqs
+
+from holdfast.common.network.connect import find_reachable, open_socket
+
+
+def route_urllib3() -> None:
+    """Replace how urllib3 connects in this process, which must be Holdfast's own. The SDKs have no setting for it."""
+    HTTPConnection._new_conn = _connect  # type: ignore[method-assign]  # noqa: SLF001
+
+
+def _connect(self: Any) -> socket.socket:
+    is_direct_tls = isinstance(self, HTTPSConnection) and self.proxy is None and self.assert_hostname is not False
+    verified = is_direct_tls and resolve_cert_reqs(self.cert_reqs) == ssl.CERT_REQUIRED
+    try:
+        return open_socket(self._dns_host, self.port, verified=verified, timeout_s=self.timeout or math.inf)
+    except TimeoutError as error:
+        raise ConnectTimeoutError(self, str(error)) from error
+    except (OSError, ValueError) as error:
+        raise NewConnectionError(self, str(error)) from error
+
+
+def grpc_target(address: str, timeout_s: float) -> tuple[str, dict[str, str]]:
+    """Return a numeric target for a short-lived TLS channel to host:port, and the options that verify the host's name.
+
+    Raises as `open_socket` does.
+    """
+    parts = urlsplit(f"//{address}")
+    host = parts.hostname or ""
+    port = parts.port or 443
+    found = find_reachable(host, port, verified=True, timeout_s=timeout_s)[0]
+    if found == host:
+        return address, {}
+    return f"[{found}]:{port}" if ":" in found else f"{found}:{port}", {"grpc.ssl_target_name_override": address}
