@@ -9,7 +9,7 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Text
-from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.names import paced, scan
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 
@@ -28,8 +28,14 @@ def _trim(text: str) -> str:
 
 async def scope_of_lease(txn: Transaction, lease_id: str, *, requested: Scope, caller: Scope) -> Scope:
     """Return the namespace in which an ID names a lease, at or below the caller's; else the requested one."""
-    async for scope in paced((await stored_namespaces(txn)).subtree(caller, first=requested)):
-        if await find_id(txn, scope, lease_id):
+    namespaces = await stored_namespaces(txn)
+    if not namespaces.by_path or await find_id(txn, requested, lease_id):
+        return requested
+    folders = {name async for name in scan(txn.view(LEASES_PREFIX), f"entry/{caller.path}".removesuffix("/"))}
+    async for scope in paced(namespaces.subtree(caller, first=caller)):
+        child = scope.path.removeprefix(caller.path).partition("/")[0]
+        may_have_leases = not child or f"{child}/" in folders
+        if may_have_leases and await find_id(txn, scope, lease_id):
             return scope
     return requested
 
