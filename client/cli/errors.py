@@ -9,6 +9,7 @@ import click
 
 from holdfast.client.cli.output import Format, plain, to_json
 from holdfast.client.local_errors import LocalError
+from holdfast.common.error_details import DENIED_BY_POLICIES, LOGIN_METHOD
 from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 
@@ -37,15 +38,6 @@ _NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
     (errors.Fatal, "see the node's log; a node stops rather than serve data that may be corrupt"),
 )
 
-_REQUIRED_TEXT: dict[type[HoldfastError], str] = {
-    errors.Unauthenticated: "token",
-    errors.PermissionDenied: "policies do not",
-}
-"""For some errors, the text that the message must contain for the CLI to suggest its usual remedy.
-
-A wrong password, a lockout or a missing MFA passcode needs a different remedy.
-"""
-
 _NODE_ERRORS = (errors.Unavailable, errors.Overloaded, errors.OutcomeUnknown, errors.Fatal)
 """Errors that are specific to a node, for which the output lists the nodes that were tried."""
 
@@ -63,20 +55,23 @@ def next_step(error: HoldfastError) -> str:
     """Return the suggested next step, or an empty string if the message already includes one."""
     if isinstance(error, errors.Inconsistent):  # the message suggests `diagnose`, which may need the same record
         return "if every request fails, run `holdfast operator inconsistency list` with -dr-operation-token"
-    for cls, words in _REQUIRED_TEXT.items():
-        if isinstance(error, cls) and words not in error.message:
-            return ""
-    for cls, step in _NEXT_STEPS:
-        if isinstance(error, cls):
-            included = "`holdfast " in error.message or step in error.message.lower()
-            return "" if included else step
-    return ""
+    if LOGIN_METHOD in error.details:
+        return ""
+    if isinstance(error, errors.PermissionDenied) and not DENIED_BY_POLICIES.items() <= error.details.items():
+        return ""
+    step = next((step for cls, step in _NEXT_STEPS if isinstance(error, cls)), "")
+    return "" if _is_shown(step, error) or _is_shown("`holdfast ", error) else step
+
+
+def _is_shown(text: str, error: HoldfastError) -> bool:
+    """Return whether printing a text after an error would repeat it."""
+    return text.lower() in error.message.lower()
 
 
 def describe_tried_nodes(error: HoldfastError) -> str:
     """Return the nodes that were tried, or an empty string if the message already lists them."""
     nodes = str(error.details.get("asked", ""))
-    return nodes if isinstance(error, _NODE_ERRORS) and nodes not in error.message else ""
+    return nodes if isinstance(error, _NODE_ERRORS) and not _is_shown(nodes, error) else ""
 
 
 def format_for_stderr(error: HoldfastError, chosen: Format) -> str:

@@ -340,7 +340,10 @@ def test_misplaced_or_mistyped_command_gets_suggestion(command: Holdfast, line: 
 
 def test_non_policy_rejection_has_no_policy_hint() -> None:
     assert next_step(errors.PermissionDenied("permission denied: this code was taken already")) == ""
-    assert next_step(errors.Unauthenticated("the role id or the secret id is wrong")) == ""
+    assert (
+        next_step(errors.Unauthenticated("the role id or the secret id is wrong", details={"refused_by": "approle"}))
+        == ""
+    )
     assert "unseal" not in next_step(errors.ShareRejected("the share is mistyped")), "it may be given for a rekey"
 
 
