@@ -28,6 +28,20 @@ def test_namespaces_isolate_two_teams(running: Running, tmp_path: Path) -> None:
     assert list(red.json("secrets", "list")) == ["kv/", "sys/"]
     assert root("kv", "get", "-field=password", "-mount=blue/kv", "db") == "blue-s3cr3t"
 
+    assert "permission denied" in red("token", "revoke", "-", stdin=tokens["blue"], code=2)
+    for by_accessor in (False, True):
+        leaked = red("token", "create", "-ttl=1h", "-field=token")
+        accessor = red("read", "-field=accessor", "auth/token/lookup-self", HOLDFAST_TOKEN=leaked)
+        for verb in ("lookup", "renew", "revoke"):
+            root("token", verb, f"-accessor={accessor}" if by_accessor else "-", stdin=f"{leaked}\n")
+        assert "not valid" in red("token", "lookup", HOLDFAST_TOKEN=leaked, code=2)
+
+    unprivileged = red("token", "create", "-policy=default", "-field=token")
+    assert "Next: add -output-policy" in red("read", "sys/mounts", HOLDFAST_TOKEN=unprivileged, code=2)
+    assert "no auth method is enabled at auth/userpass/" in red(
+        "login", "-method=userpass", "username=amy", "password=-", stdin="x", code=2
+    )
+
     red("namespace", "create", "web")
     assert red.json("namespace", "list") == ["web/"]
     assert root.json("namespace", "list", "-recursive") == ["blue/", "red/", "red/web/"]

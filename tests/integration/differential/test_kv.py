@@ -37,5 +37,10 @@ def test_kv(servers: Servers) -> None:
         api.get("versioned/metadata/few")
         api.list("versioned/metadata/?exclude_deleted=true")
         api.get("versioned/a", error="Invalid path for a versioned K/V secrets engine")
+        for path in ("kv/a", "cubbyhole/a", "versioned/data", "versioned/data/a", "versioned/destroy/a"):
+            api.reject(f"{path}/", "cannot write to a path ending in '/'", data={"a": "b"})
+        api.post("sys/mounts/kv/tune", trim_request_trailing_slashes=True)
+        api.post("kv/trimmed/", a="b")
+        api.get("kv/trimmed")
         api.post("versioned/config", cas_required=True)
         api.reject("versioned/data/a", "check-and-set parameter required for this call", data={"a": "b"})
