@@ -194,10 +194,10 @@ class Listener:
         if self._server is not None:
             self._server.resume()
 
-    def disable_keep_alive(self) -> None:
-        """Close each HTTP/1 connection with its next response, so that a load balancer can move its client."""
+    def set_keep_alive(self, is_enabled: bool) -> None:  # noqa: FBT001 - a setter
+        """If disabled, close each connection after its next response, so that a load balancer can move its client."""
         if self._server is not None:
-            self._server.disable_keep_alive()
+            self._server.moves_clients = not is_enabled
 
     def reload_certificate(self) -> None:
         """Reload the certificate for new connections. Existing connections stay open.

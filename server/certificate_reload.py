@@ -22,6 +22,8 @@ from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
 from holdfast.server import preflight
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
+from holdfast.server.service.certificates import CertificateValidity
+from holdfast.server.service.checks import FailedCheck
 
 EXPIRY_WARNING = timedelta(days=30)
 """How long before a certificate expires the node starts to log warnings."""
@@ -85,7 +87,16 @@ class Certificates(Collector):
                 versions[name] = (status.st_ino, status.st_size, status.st_mtime_ns)
         return versions
 
+    def failures(self) -> list[FailedCheck]:
+        """Return the kinds of loaded certificate that are not valid now."""
+        return self._validity.failures(self._runtime.wall_clock())
+
+    def locks_out_clients(self) -> bool:
+        """Return whether no listener has a certificate that a new client would accept."""
+        return self._validity.locks_out_clients(self._runtime.wall_clock())
+
     def _note(self) -> None:
+        self._validity = CertificateValidity(self._config)
         for port, tls in (("api", self._config.api.tls), ("cluster", self._config.cluster.tls)):
             certificate = x509.load_pem_x509_certificates(Path(tls.cert_file).read_bytes())[0]
             self._expiry_s[port] = certificate.not_valid_after_utc.timestamp()

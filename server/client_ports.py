@@ -55,10 +55,10 @@ class ClientPorts:
         for listener in self._listeners.values():
             await listener.resume()
 
-    def disable_keep_alive(self) -> None:
-        """Close each HTTP/1 connection with its next response."""
+    def set_keep_alive(self, is_enabled: bool) -> None:  # noqa: FBT001 - a setter
+        """Set whether connections stay open after a response."""
         for listener in self._listeners.values():
-            listener.disable_keep_alive()
+            listener.set_keep_alive(is_enabled)
 
     def reload_certificates(self) -> None:
         """Reload the certificate files for new connections. Raises OSError."""

@@ -9,8 +9,9 @@ import msgspec
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.forwarding import call_member
+from holdfast.server.service.checks import FailedCheck
 
-_CALL = "member.status"
+STATUS_CALL = "member.status"
 """Releases 0.1.0 and 0.2.0 lack this call."""
 
 _TIMEOUT_S = 1.0
@@ -23,6 +24,8 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     unready_reason: str = ""
     """Empty if the member is ready. Releases up to 0.4.0 omit it, and count as ready while they are unsealed."""
+    failed_checks: tuple[FailedCheck, ...] = ()
+    """Releases up to 0.5.0 omit it, so their links are judged by the other end alone."""
 
 
 class MemberStatuses:
@@ -32,14 +35,14 @@ class MemberStatuses:
         self._calls = calls
         self._node_id = node_id
         self._read_local = read_local
-        calls.serve(_CALL, self._reply)
+        calls.serve(STATUS_CALL, self._reply)
 
     async def query(self, node_id: str) -> MemberStatus | None:
         """Return a member's status, or None if the member is unreachable or runs a release without this call."""
         if node_id == self._node_id:
             return self._read_local()
         try:
-            reply = await call_member(self._calls, node_id, _CALL, b"", timeout_s=_TIMEOUT_S)
+            reply = await call_member(self._calls, node_id, STATUS_CALL, b"", timeout_s=_TIMEOUT_S)
         except HoldfastError:
             return None
         return msgspec.msgpack.decode(reply, type=MemberStatus)

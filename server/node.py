@@ -60,7 +60,7 @@ from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.batched_reads import BatchedReads
-from holdfast.gateways.common.health import HealthReport, state_of
+from holdfast.gateways.common.health import HealthReport, HealthState, state_of
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
@@ -115,6 +115,10 @@ from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.sealing import Sealing
+from holdfast.server.service.backup_target import BackupTargetMonitor
+from holdfast.server.service.checks import FailedCheck
+from holdfast.server.service.keep_alive import KeepAlive
+from holdfast.server.service.links import LinkMonitor
 from holdfast.server.service.members import MemberHealth
 from holdfast.server.service.metrics import ServiceCollector
 from holdfast.server.service.monitor import ServiceMonitor
@@ -396,10 +400,13 @@ class Node:
             compare=comparer.compare,
         )
         self._schedule: SnapshotSchedule | None = None
+        self._backup_target: BackupTargetMonitor | None = None
         if config.snapshots is not None:
+            target = target_of(config.snapshots)
+            self._backup_target = BackupTargetMonitor(target, lambda: not (self.sealed or self._replication.in_drill()))
             self._schedule = SnapshotSchedule(
                 config.snapshots,
-                target_of(config.snapshots),
+                target,
                 folder=self._data_dir / "backup",
                 maker=self._snapshots,
                 consensus=self._consensus,
@@ -446,6 +453,8 @@ class Node:
         ]
         if self._schedule is not None:
             self._loops.append(loop("snapshots", self._schedule.step))
+        if self._backup_target is not None:
+            self._loops.append(loop("backup target", self._backup_target.step))
         if self._peer_certificate is not None:
             renew = partial(self._peer_certificate.step, self._network.reload_certificates)
             self._loops.append(loop("peer certificate", renew))
@@ -537,16 +546,34 @@ class Node:
 
     def _watch_service(self, guards: Guards) -> None:
         """Set up the summary of this node's service."""
+        self._links = LinkMonitor(self._consensus, self._network)
         self._service: ServiceMonitor = ServiceMonitor(
             state=self._health_state,
             probe=self._core.probe,
             guards=guards,
             confirm_audit_outage=self._auditing.confirm_outage,
-            on_change=lambda: self._grpc_health.refresh(),
+            locks_out_clients=self._certificates.locks_out_clients,
+            reaches_leader=self._links.reaches_leader,
+            on_change=self._service_changed,
         )
+        self._keep_alive = KeepAlive(self._service.summarize, self._set_keep_alive, self._runtime.monotonic)
+        self._loops.append(self._leader_loop("keep-alive", self._keep_alive.step, rest=self._keep_alive.rest))
+        self._loops.append(self._leader_loop("links", self._links.step))
         for name, probe in self._service.probes.items():
             self._loops.append(self._leader_loop(name, probe.step, rest=probe.rest))
-        self._metrics.add_collector(ServiceCollector(self._service.summarize))
+        self._metrics.add_collector(ServiceCollector(self._service.summarize, self._failed_checks))
+
+    def _failed_checks(self) -> tuple[FailedCheck, ...]:
+        backups = [] if self._backup_target is None else self._backup_target.failures()
+        return (*self._links.failures(), *self._certificates.failures(), *backups)
+
+    def _service_changed(self) -> None:
+        self._grpc_health.refresh()
+        self._keep_alive.refresh()
+
+    def _set_keep_alive(self, is_enabled: bool) -> None:  # noqa: FBT001 - a setter
+        self._ports.set_keep_alive(is_enabled)
+        self._workers.set_keep_alive(is_enabled)
 
     def _replication_role_changed(self, before: ClusterRole, role: ClusterRole) -> None:
         if role.check_serving != before.check_serving:
@@ -585,6 +612,7 @@ class Node:
                 found_cluster=self._automatic_join.found_cluster,
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
+                failed_checks=self._failed_checks,
                 runtime=self._local_runtime,
             ).mounts(),
             *ServiceStatusPaths(
@@ -703,10 +731,10 @@ class Node:
             watches=len(self._watches),
         )
 
-    def _health_state(self) -> str:
+    def _health_state(self) -> HealthState:
         self._sealing.check()
         if self._is_stopping:
-            return "stopping"
+            return HealthState.STOPPING
         return state_of(
             self._consensus,
             initialized=self._seal.initialized,
@@ -717,14 +745,19 @@ class Node:
 
     def _member_status(self) -> MemberStatus:
         service = self._service.summarize()
-        reason = "" if service.ready else service.reason
-        return MemberStatus(sealed=self._seal.sealed, version=holdfast.__version__, unready_reason=reason)
+        reason = "" if service.ready else service.reason_code
+        return MemberStatus(
+            sealed=self._seal.sealed,
+            version=holdfast.__version__,
+            unready_reason=reason,
+            failed_checks=self._failed_checks(),
+        )
 
     def _health(self) -> HealthReport:
         service = self._service.summarize()
         return HealthReport(
             state=service.state,
-            reason=service.reason,
+            reason=service.reason_code,
             node_id=self._config.node_id,
             version=holdfast.__version__,
             leader_id=self._consensus.leader_id(),
@@ -888,7 +921,7 @@ class Node:
         for loop in self._loops:
             loop.start()
         self._loop_lag.start()
-        self._consensus.on_role_change(lambda _: self._grpc_health.refresh())
+        self._consensus.on_role_change(lambda _: self._service_changed())
         self._consensus.on_role_change(lambda _: self._plugin_host.end_stale())
         if prepare is not None:
             await prepare(self._handle)
@@ -932,8 +965,7 @@ class Node:
     async def _wait_for_load_balancers(self) -> None:
         """Keep serving for `shutdown_delay`, while load balancers notice the failing health check and clients move."""
         if (delay_s := shutdown_delay_s(self._config)) and not self.sealed:
-            self._ports.disable_keep_alive()
-            self._workers.disable_keep_alive()
+            self._keep_alive.refresh()
             await self.hand_over()  # otherwise no node would pass a health check that only the leader passes
             await asyncio.sleep(delay_s)
 
@@ -1004,7 +1036,7 @@ class Node:
             self._service.restart()
             self._workers.unsealed()
         log.info("seal_state", sealed=status.sealed, initialized=status.initialized, reason=status.last_seal_reason)
-        self._grpc_health.refresh()
+        self._service_changed()
 
 
 async def _start_listener(field: str, start: Callable[[], Awaitable[None]]) -> None:

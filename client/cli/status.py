@@ -51,7 +51,7 @@ def status(app: App, *, ready: bool) -> None:
         click.echo(format_for_stderr(error, app.format), err=True)
         context.exit(EXIT_LOCAL)
     service = _read_service(app, seal_status)
-    if service is not None and service.reason and not seal_status.reason:  # only the leader knew it
+    if service is not None and not seal_status.reason:  # add what only the leader knows
         next_step = f"{service.next_step} {seal_status.next_step}".strip()
         seal_status = replace(seal_status, reason=service.reason, next_step=next_step)
     facts = status_facts(seal_status) | _service_facts(service)

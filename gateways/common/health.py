@@ -2,35 +2,50 @@
 
 from __future__ import annotations
 
+import enum
+
 import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
 
-HEALTH_STATUS = {
-    "active": 200,
-    "standby": 429,
-    "dr_secondary": 472,
-    "uninitialized": 501,
-    "sealed": 503,
-    "no_leader": 503,
-    "importing": 503,
-    "stopping": 503,
-    "unavailable": 503,
+
+class HealthState(enum.StrEnum):
+    """What a health check reports."""
+
+    ACTIVE = "active"
+    STANDBY = "standby"
+    DR_SECONDARY = "dr_secondary"
+    UNINITIALIZED = "uninitialized"
+    SEALED = "sealed"
+    NO_LEADER = "no_leader"
+    IMPORTING = "importing"
+    STOPPING = "stopping"
+    UNAVAILABLE = "unavailable"
+
+
+HEALTH_STATUS: dict[str, int] = {
+    HealthState.ACTIVE: 200,
+    HealthState.STANDBY: 429,
+    HealthState.DR_SECONDARY: 472,
+    HealthState.UNINITIALIZED: 501,
+    HealthState.SEALED: 503,
+    HealthState.NO_LEADER: 503,
+    HealthState.IMPORTING: 503,
+    HealthState.STOPPING: 503,
+    HealthState.UNAVAILABLE: 503,
 }
 """Vault's HTTP status for each state."""
 
-SERVING_STATES = ("active", "standby")
+SERVING_STATES = (HealthState.ACTIVE, HealthState.STANDBY)
 
-READY_STATES = (*SERVING_STATES, "dr_secondary")
+READY_STATES = (*SERVING_STATES, HealthState.DR_SECONDARY)
 """The states in which a node does what its role requires."""
 
 
 class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's health. state: a key of HEALTH_STATUS. leader_id: empty if unknown. dr_mode, performance_mode: the
-    cluster's replication modes.
-    """
+    """A node's health. leader_id: empty if unknown. dr_mode, performance_mode: the cluster's replication modes."""
 
-    state: str
+    state: HealthState
     node_id: str
     version: str
     leader_id: str
@@ -53,20 +68,20 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
 
 def state_of(
     consensus: Consensus, *, initialized: bool, sealed: bool, secondary: bool = False, importing: bool = False
-) -> str:
+) -> HealthState:
     """Return the node's health state: `active` for the leader, `standby` for a follower.
 
     secondary: whether the cluster is a DR secondary, which serves no requests.
     importing: whether the import of a Vault snapshot is incomplete.
     """
     if not initialized:
-        return "uninitialized"
+        return HealthState.UNINITIALIZED
     if sealed:
-        return "sealed"
+        return HealthState.SEALED
     if not consensus.leader_id():
-        return "no_leader"
+        return HealthState.NO_LEADER
     if secondary:
-        return "dr_secondary"
+        return HealthState.DR_SECONDARY
     if importing:
-        return "importing"
-    return "active" if consensus.leads() else "standby"
+        return HealthState.IMPORTING
+    return HealthState.ACTIVE if consensus.leads() else HealthState.STANDBY

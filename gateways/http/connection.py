@@ -42,6 +42,10 @@ _CLOSED_BY_PEER = b"\x07", b"\x08"
 log = structlog.stdlib.get_logger(__name__)
 
 
+_UNSEAL_PATHS = ("/v1/sys/unseal", "/holdfast.v1.SysService/Unseal")
+_SEAL_STATUS_PATHS = ("/v1/sys/seal-status", "/holdfast.v1.SysService/SealStatus")
+
+
 class Connection(asyncio.Protocol):
     """Passes a connection's plaintext to HTTP/1 or HTTP/2, and sends their output.
 
@@ -60,6 +64,7 @@ class Connection(asyncio.Protocol):
         self._write_deadline = math.inf
         self._silent_at = server.loop.time() + SILENT_S
         self._sent_hello = False
+        self._is_unsealing = False
         self._had_priority = False
         self._tls: TlsSession | None = None
         self._http: Http1 | Http2 | None = None
@@ -390,6 +395,14 @@ class Connection(asyncio.Protocol):
     def is_http1(self) -> bool:
         """Whether the client has begun to use HTTP/1."""
         return isinstance(self._http, Http1)
+
+    def should_move(self, path: str) -> bool:
+        """Return whether to close after the response for `path`. All of a client's unseal keys must reach one node."""
+        if not self.server.moves_clients:
+            return False
+        if path not in _SEAL_STATUS_PATHS:
+            self._is_unsealing = path in _UNSEAL_PATHS
+        return not self._is_unsealing
 
     def shut_down(self) -> None:
         """Close the connection after the requests in progress. A new connection may still send its first request."""

@@ -329,6 +329,7 @@ class _Http1Exchange(Exchange):
                 headers.append((b"transfer-encoding", b"chunked"))
         protocol.keep_alive &= self.request_complete  # the rest of the body must not be parsed as a request
         protocol.keep_alive &= self._connection.server.keep_alive
+        protocol.keep_alive &= not self._connection.should_move(self.scope["path"])
         if not protocol.keep_alive:
             headers.append((b"connection", b"close"))
         elif not is_1_1:

@@ -46,6 +46,9 @@ UPLOAD_RESET_DELAY_S = 0.5
 arrive together.
 """
 
+MOVE_AGE_S_MIN = 2.0
+"""An unready node leaves younger connections open, so that a client with nowhere else to go seldom reconnects."""
+
 _DATA, _HEADERS, _PRIORITY, _RST_STREAM, _SETTINGS, _PUSH_PROMISE, _PING, _GOAWAY, _WINDOW_UPDATE, _CONTINUATION = (
     range(10)
 )
@@ -113,6 +116,7 @@ class Http2:
         self._last_stream_id = 0
         self._accepted_id_max = _INT31_MAX
         self.shutting_down = False
+        self._movable_at = connection.server.loop.time() + MOVE_AGE_S_MIN
         self._partial_block: tuple[int, int, bytearray] | None = None
         """The stream, flags and bytes of a header block that CONTINUATION frames will complete."""
         self._block_prefix = b""
@@ -240,6 +244,11 @@ class Http2:
             )
         if unread := stream.buffered_bytes:
             self.consume(unread)
+        if (
+            self._connection.should_move(stream.scope["path"])
+            and self._connection.server.loop.time() >= self._movable_at
+        ):
+            self.shut_down()
         if not self._streams:
             self._become_idle()
 

@@ -70,12 +70,14 @@ class Server:
         self.keep_alive = True
         """If False, each HTTP/1 response closes its connection and says so. Unlike closing an idle connection, that
         cannot race with the client's next request."""
+        self.moves_clients = False
+        """Whether the node wants its clients to reconnect, so that a load balancer sends them elsewhere."""
         self.limit = limit
         self._connections: set[Connection] = set()
         self._unflushed: list[Connection] = []
         self._attaching: set[asyncio.Task[None]] = set()
         self._no_connections = asyncio.Event()
-        self._accept_failed = self._paused = self._is_stopping = False
+        self._accept_failed = self._paused = False
         self._date_s = 0
         self._date = b""
         self._sweeper = self.loop.call_later(SWEEP_INTERVAL_S, self._sweep)
@@ -127,13 +129,8 @@ class Server:
     def resume(self) -> None:
         """Accept connections again."""
         self._paused = False
-        self.keep_alive = not self._is_stopping
+        self.keep_alive = True
         self._start_accepting()
-
-    def disable_keep_alive(self) -> None:
-        """Close each HTTP/1 connection with its next response from now on."""
-        self._is_stopping = True
-        self.keep_alive = False
 
     def close(self) -> None:
         """Close the listening sockets, and each connection after its requests in progress."""

@@ -22,7 +22,10 @@ def check_seals(context: Context) -> Iterator[Finding]:
         yield passed("seal.self", "no node runs here")
     else:
         yield judge_seal("self", context.own_status)
-        if (own := context.own_status.node_id) and own != context.config.node_id:
+        if (problem := context.advertised_status.problem) and not context.own_status.problem:
+            detail = f"at {context.config.api.advertise}, {problem}"
+            yield warned("seal.identity", detail, "check api.advertise, DNS and firewalls")
+        if (own := context.advertised_status.node_id) and own != context.config.node_id:
             detail = f"the node at {context.config.api.advertise} is {own}, not {context.config.node_id}"
             yield failed("seal.identity", detail, "correct api.advertise")
     for node_id, response in context.answers.items():
@@ -40,6 +43,8 @@ def judge_seal(node_id: str, response: NodeStatus) -> Finding:
         return failed(check, detail, remedy)
     if not response.initialized:
         return warned(check, "the cluster is not initialized", "holdfast operator init, once, at one node")
+    if response.sealed and not response.leader_id:
+        return warned(check, "sealed, with no known leader", "connect it to a majority of the nodes, then unseal it")
     if response.sealed:
         return warned(check, "sealed", "holdfast operator unseal, at that node")
     if not response.leader_id:

@@ -78,11 +78,12 @@ class Context:
 
     @property
     def peers(self) -> list[Peer]:
-        """The other members in the configuration. Empty for a node that joined later."""
+        """The other members in the configuration, except those that the running node knows to have left."""
+        members = self.own_status.members if self.running else {}
         return [
             Peer(member.node_id, member.cluster_address, member.api_address)
             for member in self.config.cluster.initial_members
-            if member.node_id != self.config.node_id
+            if member.node_id != self.config.node_id and (not members or member.node_id in members)
         ]
 
     @cached_property
@@ -96,22 +97,33 @@ class Context:
         return (self.data_dir / identity.FILE).exists()
 
     @cached_property
-    def own_status(self) -> NodeStatus:
-        """The status that this node reports, if it is running."""
+    def advertised_status(self) -> NodeStatus:
+        """The status of the node that clients reach at `api.advertise`."""
         api = self.config.api
-        if not (api.tls_disable and api.advertise_tls):
-            return self._ask(api.advertise)
-        bind = parse_address(api.bind)  # the advertised address belongs to a proxy
-        return self._ask(f"127.0.0.1:{bind.port}" if bind.unspecified else api.bind)
+        is_behind_proxy = api.tls_disable and api.advertise_tls
+        return self._local_status if is_behind_proxy else self._ask(api.advertise)
+
+    @property
+    def own_status(self) -> NodeStatus:
+        """The status that this node reports, if it is running. Neither DNS nor the network has to work for that."""
+        return self.advertised_status if self._local_status.problem else self._local_status
+
+    @cached_property
+    def _local_status(self) -> NodeStatus:
+        api = self.config.api
+        bind = parse_address(api.bind)
+        loopback = "[::1]" if ":" in bind.host else "127.0.0.1"
+        address = f"{loopback}:{bind.port}" if bind.unspecified else api.bind
+        return self._ask(address, server_name=parse_address(api.advertise).host)
 
     @cached_property
     def answers(self) -> dict[str, NodeStatus]:
         """The status that each peer reports, by node id."""
         return {peer.node_id: self._ask(peer.api_address) for peer in self.peers}
 
-    def _ask(self, address: str) -> NodeStatus:
+    def _ask(self, address: str, server_name: str = "") -> NodeStatus:
         ca_file = None if self.config.api.tls_disable else Path(self.config.api.tls.ca_file)
-        return ask(address, ca_file=ca_file, now_s=self.now_s, timeout_s=self.timeout_s)
+        return ask(address, ca_file=ca_file, now_s=self.now_s, timeout_s=self.timeout_s, server_name=server_name)
 
 
 Check = Callable[[Context], Iterator[Finding]]

@@ -91,8 +91,8 @@ def check_peers(context: Context) -> Iterator[Finding]:
     except FailedPrecondition as error:
         yield failed("peer.tls", error.message, "see the findings on certificates")
         return
-    if not context.peers:
-        remedy = "no action needed: a node that joined later does not list the members in its configuration"
+    if not context.peers and not (context.running and context.own_status.members):
+        remedy = "check again once the node runs and has joined: it then reports its links to all members"
         yield warned("peer.members", "the configuration lists no other members, so no peer was checked", remedy)
     for peer in context.peers:
         findings = (

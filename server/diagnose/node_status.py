@@ -9,10 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import msgspec
 
 from holdfast.proto.v1 import logical_pb2, sys_pb2
 from holdfast.proto.v1.logical_pb2_grpc import LogicalServiceStub
 from holdfast.proto.v1.sys_pb2_grpc import SysServiceStub
+from holdfast.server.service.checks import FailedCheck
 
 _WELL = ("healthy", "unchecked")
 
@@ -29,6 +31,7 @@ class NodeStatus:
     import_state: the phase of a snapshot import, or "deactivated"; otherwise empty.
     foreign_peers: the peers that the node rejects because they have another history.
     ready, reason: whether the node does what its role requires, and why it does not serve every request.
+    members: whether the node has a Raft session to each member that it knows, including itself.
     """
 
     problem: str = ""
@@ -45,16 +48,26 @@ class NodeStatus:
     foreign_peers: tuple[str, ...] = ()
     ready: bool = False
     reason: str = ""
+    members: Mapping[str, bool] = field(default_factory=dict)
+    failed_checks: tuple[FailedCheck, ...] = ()
 
 
-def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float) -> NodeStatus:
-    """Query Health and SealStatus of the node at host:port. ca_file: None for a listener without TLS."""
+def ask(
+    address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeout_s: float, server_name: str = ""
+) -> NodeStatus:
+    """Query Health and SealStatus of the node at host:port. ca_file: None for a listener without TLS.
+
+    server_name: the name to verify, if `address` is this host's own; no proxy is used for it.
+    """
     try:
         credentials = None if ca_file is None else grpc.ssl_channel_credentials(ca_file.read_bytes())
     except OSError as error:
         return NodeStatus(problem=f"the CA {ca_file} cannot be read: {error.strerror}")
+    options = [("grpc.ssl_target_name_override", server_name), ("grpc.enable_http_proxy", 0)] if server_name else []
     with (
-        grpc.insecure_channel(address) if credentials is None else grpc.secure_channel(address, credentials) as channel
+        grpc.insecure_channel(address, options)
+        if credentials is None
+        else grpc.secure_channel(address, credentials, options) as channel
     ):
         stub = SysServiceStub(channel)
         try:
@@ -64,7 +77,8 @@ def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeo
             after_s = now_s()
         except grpc.RpcError as error:
             return NodeStatus(problem=_problem(error.code()))
-        replication = _replication(channel, timeout_s) if seal.leader_id else {}
+        replication = _read(channel, "sys/replication/status", timeout_s) if seal.leader_id else {}
+        details = _read(channel, "sys/seal-status", timeout_s)
     half_s = (after_s - before_s) / 2
     return NodeStatus(
         node_id=health.node_id,
@@ -78,13 +92,15 @@ def ask(address: str, *, ca_file: Path | None, now_s: Callable[[], float], timeo
         drill=seal.drill,
         ready=seal.ready,
         reason=seal.reason,
+        members={peer["node_id"]: peer["connected"] for peer in details.get("peers", ())},
+        failed_checks=msgspec.convert(details.get("failed_checks", ()), tuple[FailedCheck, ...]),
         foreign_peers=tuple(seal.foreign_peers),
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
     )
 
 
-def _replication(channel: grpc.Channel, timeout_s: float) -> Mapping[str, Any]:
-    request = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_READ, path="sys/replication/status")
+def _read(channel: grpc.Channel, path: str, timeout_s: float) -> Mapping[str, Any]:
+    request = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_READ, path=path)
     try:
         response = LogicalServiceStub(channel).Execute(request, timeout=timeout_s)
     except grpc.RpcError:  # an older version, or no quorum, which other findings report

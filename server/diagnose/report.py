@@ -26,6 +26,7 @@ from holdfast.server.diagnose.finding import Check, Context, Finding, Result, fa
 from holdfast.server.diagnose.host import check_host
 from holdfast.server.diagnose.network import check_names, check_peers, check_ports
 from holdfast.server.diagnose.plugins import check_plugins
+from holdfast.server.diagnose.running_node import check_running_node
 
 CHECKS: tuple[Check, ...] = (
     check_certificates,
@@ -33,6 +34,7 @@ CHECKS: tuple[Check, ...] = (
     check_names,
     check_ports,
     check_peers,
+    check_running_node,
     check_seals,
     check_service,
     check_clocks,

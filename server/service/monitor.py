@@ -12,7 +12,7 @@ import structlog
 from holdfast.cluster import beat
 from holdfast.core.assembly import Guards
 from holdfast.core.pipeline.probe import Probe
-from holdfast.gateways.common.health import READY_STATES, SERVING_STATES
+from holdfast.gateways.common.health import READY_STATES, SERVING_STATES, HealthState
 from holdfast.proto.errors import Inconsistent, NoSpace, Unavailable
 from holdfast.server.service.reasons import Reason
 
@@ -31,30 +31,36 @@ log = structlog.stdlib.get_logger(__name__)
 class Service(NamedTuple):
     """What a node does for clients."""
 
-    state: str
-    """A key of HEALTH_STATUS."""
-    reason: str = ""
-    """A `Reason`; empty if the node knows of no obstacle to reads or writes."""
+    state: HealthState
+    reason: Reason | None = None
+    """None if the node knows of no obstacle to reads or writes."""
 
     @property
     def ready(self) -> bool:
         """Whether the node does what its role requires."""
         return self.state in READY_STATES
 
+    @property
+    def reason_code(self) -> str:
+        """The reason as responses and messages carry it: empty if there is none."""
+        return "" if self.reason is None else self.reason.value
+
 
 class RepeatedProbe:
     """The latest result of a check that must wait. `step` and `rest` run in a LeaderLoop on every node.
 
-    check: returns a reason, or "" if it passed. retry_s: the pause after a failure.
+    check: returns a reason, or None if it passed. retry_s: the pause after a failure.
     """
 
-    def __init__(self, check: Callable[[], Awaitable[str]], on_change: Callable[[], None], retry_s: float) -> None:
+    def __init__(
+        self, check: Callable[[], Awaitable[Reason | None]], on_change: Callable[[], None], retry_s: float
+    ) -> None:
         self._check = check
         self._on_change = on_change
         self._retry_s = retry_s
         self._restarted = asyncio.Event()
         self.has_result = asyncio.Event()
-        self.reason: str = Reason.STARTING
+        self.reason: Reason | None = Reason.STARTING
 
     def restart(self) -> None:
         """Discard the result, and check again at once."""
@@ -86,22 +92,28 @@ class ServiceMonitor:
     state: returns the health state that follows from the seal, the leader and the cluster's role.
     guards: those of the request pipeline.
     confirm_audit_outage: returns whether no audit device accepts entries.
+    locks_out_clients: returns whether the certificates of the client listeners have expired.
+    reaches_leader: returns whether a follower's calls to the leader succeed.
     on_change: called when a probe's result has changed.
     """
 
     def __init__(
         self,
         *,
-        state: Callable[[], str],
+        state: Callable[[], HealthState],
         probe: Probe,
         guards: Guards,
         confirm_audit_outage: Callable[[], Awaitable[bool]],
+        locks_out_clients: Callable[[], bool],
+        reaches_leader: Callable[[], bool],
         on_change: Callable[[], None],
     ) -> None:
         self._state = state
         self._probe = probe
         self._guards = guards
         self._confirm_audit_outage = confirm_audit_outage
+        self._locks_out_clients = locks_out_clients
+        self._reaches_leader = reaches_leader
         self._on_change = on_change
         self._admission = RepeatedProbe(self._check_admission, self._changed, EVERY_S)
         self._barrier = RepeatedProbe(self._check_barrier, self._changed, RETRY_S)
@@ -111,10 +123,12 @@ class ServiceMonitor:
         """Return the node's service, with its most fundamental obstacle."""
         state = self._state()
         if state not in SERVING_STATES:
-            return Service(state, state)
-        if reason := self._check_role() or self._admission.reason or self._barrier.reason:
-            return Service("unavailable", str(reason))
-        return Service(state, str(self._check_writes()) if state == "active" else "")
+            return Service(state, Reason(state))
+        if reason := self._check_reads():
+            return Service(HealthState.UNAVAILABLE, reason)
+        if state is HealthState.ACTIVE:
+            return Service(state, self._check_writes())
+        return Service(state, None if self._reaches_leader() else Reason.LEADER_UNREACHABLE)
 
     def restart(self) -> None:
         """Report the node as not ready until it has been probed again. Call this when it is unsealed."""
@@ -129,15 +143,20 @@ class ServiceMonitor:
                     for probe in self.probes.values():
                         await probe.has_result.wait()
 
-    def _check_role(self) -> str:
+    def _check_reads(self) -> Reason | None:
+        if reason := self._check_role() or self._admission.reason or self._barrier.reason:
+            return reason
+        return Reason.CERTIFICATE_EXPIRED if self._locks_out_clients() else None
+
+    def _check_role(self) -> Reason | None:
         try:
             if (check := self._guards.role().check_serving) is not None:
                 check()
         except Unavailable:
             return Reason.SYNCING
-        return ""
+        return None
 
-    def _check_writes(self) -> str:
+    def _check_writes(self) -> Reason | None:
         try:
             self._guards.check_disk_space()
             self._guards.check_fence()
@@ -147,41 +166,42 @@ class ServiceMonitor:
             return Reason.FENCED
         primary = self._guards.role().primary
         if primary is None:
-            return ""
+            return None
         if not primary.reachable:
             return Reason.PRIMARY_UNREACHABLE
-        return "" if primary.accepts_writes else Reason.PRIMARY_REJECTS
+        return None if primary.accepts_writes else Reason.PRIMARY_REJECTS
 
-    async def _check_barrier(self) -> str:
-        if self._state() in (Reason.UNINITIALIZED, Reason.SEALED, Reason.DR_SECONDARY):
-            return ""
+    async def _check_barrier(self) -> Reason | None:
+        if self._state() in (HealthState.UNINITIALIZED, HealthState.SEALED, HealthState.DR_SECONDARY):
+            return None
         try:
             await self._probe.catch_up()
         except Unavailable:
             return Reason.CATCHING_UP
-        return ""
+        return None
 
-    async def _check_admission(self) -> str:
+    async def _check_admission(self) -> Reason | None:
         if not self._should_admit():
-            return ""
+            return None
         try:
             await self._probe.admit()
         except Inconsistent:
             return Reason.INCONSISTENT
         except Unavailable as error:
             if not self._should_admit():
-                return ""
+                return None
             if self._admission.reason != Reason.REJECTING:
                 log.error("requests_rejected", error=error.message)
             return Reason.REJECTING
-        return Reason.AUDIT_FAILED if await self._confirm_audit_outage() else ""
+        return Reason.AUDIT_FAILED if await self._confirm_audit_outage() else None
 
     def _should_admit(self) -> bool:
         """Return False for an obstacle that `summarize` sees directly, so that no probe's result outlasts it."""
-        return self._state() in (*SERVING_STATES, Reason.NO_LEADER) and not self._check_role()
+        return self._state() in (*SERVING_STATES, HealthState.NO_LEADER) and not self._check_role()
 
     def _changed(self) -> None:
         service = self.summarize()
-        if service.reason not in (Reason.STARTING, service.state):
-            (log.info if service.ready else log.warning)("readiness", ready=service.ready, reason=service.reason)
+        is_probed = service.state in (*SERVING_STATES, HealthState.UNAVAILABLE)
+        if is_probed and service.reason is not Reason.STARTING:
+            (log.info if service.ready else log.warning)("readiness", ready=service.ready, reason=service.reason_code)
         self._on_change()

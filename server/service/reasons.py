@@ -25,12 +25,14 @@ class Reason(enum.StrEnum):
     AUDIT_FAILED = "audit_failed"
     INCONSISTENT = "inconsistent"
     REJECTING = "rejecting"
+    CERTIFICATE_EXPIRED = "certificate_expired"
 
     DISK_LOW = "disk_low"
     FENCED = "fenced"
     PRIMARY_UNREACHABLE = "primary_unreachable"
     PRIMARY_REJECTS = "primary_rejects"
     LEADER_NOT_READY = "leader_not_ready"
+    LEADER_UNREACHABLE = "leader_unreachable"
 
 
 class Explanation(NamedTuple):
@@ -38,6 +40,11 @@ class Explanation(NamedTuple):
 
     problem: str
     remedy: str
+
+    @property
+    def sentence(self) -> str:
+        """Both, as advice from the node itself."""
+        return f"This node {self.problem}: {self.remedy}."
 
 
 _SEE_REPLICATION = "see `holdfast operator replication status`"
@@ -65,6 +72,9 @@ EXPLANATIONS: dict[str, Explanation] = {
         "repair it with `holdfast operator inconsistency`, as in docs/operations/inconsistent-records.md",
     ),
     Reason.REJECTING: Explanation("rejects every request", "see `requests_rejected` in its log"),
+    Reason.CERTIFICATE_EXPIRED: Explanation(
+        "is rejected by new clients, because its API certificate has expired", "renew the certificate, and send SIGHUP"
+    ),
     Reason.DISK_LOW: Explanation(
         "rejects writes, because the cluster's disk space is below the reserve", "free disk space, or delete data"
     ),
@@ -82,6 +92,10 @@ EXPLANATIONS: dict[str, Explanation] = {
     Reason.LEADER_NOT_READY: Explanation(
         "cannot serve all writes, because the leader is not ready", "run `holdfast status` at the leader"
     ),
+    Reason.LEADER_UNREACHABLE: Explanation(
+        "cannot serve writes, because its calls do not reach the leader",
+        "write through another node, and check the network from this node to the leader's cluster port",
+    ),
 }
 """The seal, the quorum and imports are absent: their advice depends on more than the code (`sys/seal.py`)."""
 
@@ -90,4 +104,4 @@ def explain(reason: str) -> str:
     """Return a sentence for the operator, or "" for a reason without an entry in EXPLANATIONS."""
     if (explanation := EXPLANATIONS.get(reason)) is None:
         return ""
-    return f"This node {explanation.problem}: {explanation.remedy}."
+    return explanation.sentence

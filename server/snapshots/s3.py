@@ -11,6 +11,7 @@ import hashlib
 import importlib
 import logging
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -45,6 +46,8 @@ class S3Target:
         for name in ("boto3", "botocore", "s3transfer", "urllib3"):
             logging.getLogger(name).setLevel(logging.WARNING)  # lower levels log signed headers
         self._bucket = bucket
+        self._check_upload_id: str | None = None
+        """The upload that `check_writable` began and could not abort."""
         self._prefix = f"{prefix}/" if prefix else ""
         encryption = {"ServerSideEncryption": settings.server_side_encryption, "SSEKMSKeyId": settings.kms_key_id}
         self._encryption = {name: value for name, value in encryption.items() if value}
@@ -87,6 +90,23 @@ class S3Target:
         entries = self._translated("list", listed)
         names = ((str(entry["Key"]).removeprefix(self._prefix), int(entry["Size"])) for entry in entries)
         return newest_first([read_name(name, size, cluster_id) for name, size in names])
+
+    def check_writable(self) -> None:
+        """Begin an upload and abort it. A test object would stay in a bucket with versions or Object Lock."""
+        client = self._client
+        place = {"Bucket": self._bucket, "Key": f"{self._prefix}holdfast-check"}
+        self._translated("list", lambda: client.list_objects_v2(Bucket=self._bucket, Prefix=self._prefix, MaxKeys=1))
+        if self._check_upload_id is None:
+            upload = self._translated("upload", lambda: client.create_multipart_upload(**place, **self._encryption))
+            self._check_upload_id = upload["UploadId"]
+
+        def abort() -> None:
+            with suppress(client.exceptions.NoSuchUpload):
+                client.abort_multipart_upload(**place, UploadId=self._check_upload_id)
+            self._check_upload_id = None
+
+        with suppress(Unavailable):  # snapshots are saved without this permission
+            self._translated("abort", abort)
 
     def store(self, file: Path, name: str, sha256: bytes) -> None:
         """Upload a file, read it back, and delete it if the hash differs."""

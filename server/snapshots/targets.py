@@ -12,6 +12,7 @@ import hashlib
 import os
 import re
 import shutil
+import tempfile
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -51,6 +52,10 @@ class Target(Protocol):
 
     def stored(self, cluster_id: str) -> list[Stored]:
         """Return the cluster's snapshots, newest first."""
+        ...
+
+    def check_writable(self) -> None:
+        """Check that snapshots can be listed and stored, and leave nothing behind."""
         ...
 
     def store(self, file: Path, name: str, sha256: bytes) -> None:
@@ -127,7 +132,19 @@ class FolderTarget:
         try:
             if not self._folder.exists():
                 return []
-            return newest_first([read_name(f.name, f.stat().st_size, cluster_id) for f in self._folder.iterdir()])
+            files = [file for file in self._folder.iterdir() if _NAME.fullmatch(file.name)]  # others come and go
+            return newest_first([read_name(file.name, file.stat().st_size, cluster_id) for file in files])
+        except OSError as error:
+            raise self._failed(error) from error
+
+    def check_writable(self) -> None:
+        try:
+            nearest = next(path for path in (self._folder, *self._folder.parents) if path.exists())
+            if nearest == self._folder:
+                os.scandir(nearest).close()
+            with tempfile.TemporaryFile(dir=nearest, prefix=".holdfast-check-", buffering=0) as file:
+                file.write(b"\0")
+                os.fsync(file.fileno())
         except OSError as error:
             raise self._failed(error) from error
 

@@ -10,6 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Any
 
+import msgspec
+
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.history_guard import describe_foreign_peers
 from holdfast.cluster.runtime import Runtime
@@ -24,9 +26,10 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.gateways.common.health import HealthReport
+from holdfast.gateways.common.health import HealthReport, HealthState
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
+from holdfast.server.service.checks import FailedCheck, describe_failures
 from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
@@ -175,6 +178,7 @@ class SealPaths:
         found_cluster: Callable[[], Awaitable[None]] | None = None,
         join_problem: Callable[[], str] = str,
         seconds_until_seal: Callable[[], float | None] = lambda: None,
+        failed_checks: Callable[[], Sequence[FailedCheck]] = tuple,
         runtime: Runtime,
     ) -> None:
         self._version = version
@@ -192,6 +196,7 @@ class SealPaths:
         self._found_cluster = found_cluster
         self._join_problem = join_problem
         self._seconds_until_seal = seconds_until_seal
+        self._failed_checks = failed_checks
         self._runtime = runtime
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -286,14 +291,14 @@ class SealPaths:
             data={
                 "initialized": status.initialized,
                 "sealed": status.sealed,
-                "standby": report.state != "active",
+                "standby": report.state is not HealthState.ACTIVE,
                 "performance_standby": False,
                 **_service_fields(report),
                 "server_time_utc": int(now_s),
                 "version": report.version,
                 "cluster_name": status.cluster_name,
                 "cluster_id": status.cluster_id,
-                "state": report.state,
+                "state": report.state.value,
                 "node_id": report.node_id,
                 "server_time": rfc3339_of(now_s),
                 "echo_duration_ms": report.round_trip_ms,
@@ -327,6 +332,8 @@ class SealPaths:
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()
         if report.reason != Reason.DR_SECONDARY:  # a role needs no action
             step = f"{explain(report.reason)} {step}".strip()
+        failures = self._failed_checks()
+        step = f"{step} {describe_failures(failures)}".strip()
         return {
             "type": status.type,
             "initialized": status.initialized,
@@ -359,6 +366,7 @@ class SealPaths:
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
+            **({"failed_checks": msgspec.to_builtins(list(failures))} if failures else {}),
         }
 
     def _part(self) -> str:

@@ -30,6 +30,13 @@ class _LeaderView(msgspec.Struct, frozen=True, kw_only=True):
 
     write_reason: str
     failure_tolerance: int
+    failing_members: tuple[str, ...] = ()
+    """The members that report a failed check. Release 0.5.0 omits it."""
+
+
+def _refer_to_failing_members(leader: _LeaderView | None, node_id: str) -> str:
+    others = [] if leader is None else [member for member in leader.failing_members if member != node_id]
+    return f"Checks fail on {', '.join(others)}: run `holdfast status` there." if others else ""
 
 
 class ServiceStatusPaths:
@@ -67,7 +74,7 @@ class ServiceStatusPaths:
                 "serves_reads": report.state in SERVING_STATES,
                 "serves_writes": None if leader is None and not reason else not reason,
                 "reason": reason,
-                "next_step": explain(reason),
+                "next_step": f"{explain(reason)} {_refer_to_failing_members(leader, report.node_id)}".strip(),
                 "failure_tolerance": None if leader is None else leader.failure_tolerance,
                 "replication_dr_mode": report.dr_mode,
                 "replication_performance_mode": report.performance_mode,
@@ -77,6 +84,8 @@ class ServiceStatusPaths:
 
     async def _query_leader(self, report: HealthReport) -> _LeaderView | None:
         """Return the leader's view, or None if the leader does not respond or lacks the call."""
+        if report.reason == Reason.LEADER_UNREACHABLE:
+            return None
         try:
             if report.leader_id == report.node_id:
                 return await self._view()
@@ -91,7 +100,11 @@ class ServiceStatusPaths:
         state = await self._members.assess()
         report = self._health()
         reason = report.reason if report.ready else Reason.LEADER_NOT_READY.value
-        return _LeaderView(write_reason=reason, failure_tolerance=state.failure_tolerance)
+        return _LeaderView(
+            write_reason=reason,
+            failure_tolerance=state.failure_tolerance,
+            failing_members=tuple(self._members.failures()),
+        )
 
     async def _reply(self, _caller: str, _payload: bytes) -> bytes:
         return msgspec.msgpack.encode(await self._view())

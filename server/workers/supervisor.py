@@ -80,7 +80,8 @@ class Supervisor:
         self._services: dict[WorkerProcess, WorkerService] = {}
         self._unsealed = asyncio.Event()
         self._readiness_changed = asyncio.Event()
-        self._stopped = self._ends_keep_alive = False
+        self._stopped = False
+        self._keep_alive = True
         self._log_sink: LineSink | None = None
         self._tasks = BackgroundTasks()
 
@@ -132,10 +133,11 @@ class Supervisor:
 
         return handle_and_wait if self._config.workers else handle
 
-    def disable_keep_alive(self) -> None:
-        """Have the workers, including later ones, close each HTTP/1 connection with its next response."""
-        self._ends_keep_alive = True
-        self._broadcast("disable_keep_alive")
+    def set_keep_alive(self, is_enabled: bool) -> None:  # noqa: FBT001 - a setter
+        """Set whether the connections of the workers, including later ones, stay open after a response."""
+        if is_enabled != self._keep_alive:
+            self._keep_alive = is_enabled
+            self._broadcast("keep_alive", is_enabled)
 
     def reload_certificates(self) -> None:
         """Have the workers reload the certificate files."""
@@ -256,8 +258,7 @@ class Supervisor:
 
     def _ready(self, worker: WorkerProcess) -> None:
         worker.mark_ready()
-        if self._ends_keep_alive:
-            worker.link.notify("disable_keep_alive")
+        worker.link.notify("keep_alive", self._keep_alive)
         log.info("worker_ready", worker=worker.number, pid=worker.pid)
         self._update_readiness()
 

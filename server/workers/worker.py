@@ -152,7 +152,7 @@ class Worker:
             "destinations": resources().destinations.statuses,
             "fallbacks": resources().fallbacks.observations,
             "calls": self._interceptor.describe_calls,
-            "disable_keep_alive": self._ports.disable_keep_alive,
+            "keep_alive": self._ports.set_keep_alive,
             "seal": self._seal,
             "stop": self._stop,
         }

@@ -84,6 +84,10 @@ class _Unused:
     def on_reload(self, _listener: object) -> None:
         pass
 
+    def failures(self) -> list[object]:
+        return []
+
+    locks_out_clients = start
     stop = step = check = check_here = reload_if_changed = note_request = start
     available_bytes = 0
 
@@ -123,11 +127,12 @@ class SimulatedNode(Node):
 
     def _watch_service(self, guards: Guards) -> None:
         super()._watch_service(guards)
+        self._loops = [loop for loop in self._loops if loop._name != "keep-alive"]
         if not self._cluster.probes_readiness:
             probes = self._service.probes
-            self._loops = [loop for loop in self._loops if loop._name not in probes]
+            self._loops = [loop for loop in self._loops if loop._name not in (*probes, "links")]
             for probe in probes.values():
-                probe.reason = ""
+                probe.reason = None
             probes.clear()
 
     def _wire_gateways(self) -> None:

@@ -285,7 +285,7 @@ async def test_an_idle_http1_connection_is_closed_only_with_its_next_response(re
             if reason == "pause":
                 await port.pause()
             else:
-                port.disable_keep_alive()
+                port.set_keep_alive(False)
             assert await asyncio.to_thread(is_last_response)
 
 

@@ -1,0 +1,71 @@
+"""When the certificates that a node has loaded are valid. Open connections outlive that, so no probe would notice."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from cryptography import x509
+
+from holdfast.server.config import NodeConfig, client_listeners
+from holdfast.server.pki import issued_by
+from holdfast.server.service.checks import Check, FailedCheck
+
+
+class _Validity(NamedTuple):
+    """Unix times."""
+
+    start_s: float
+    end_s: float
+    chain_end_s: float
+    """Earlier than `end_s` if an issuer expires first."""
+
+    def includes(self, now_s: float) -> bool:
+        return self.start_s <= now_s < self.chain_end_s
+
+
+_UNLIMITED = _Validity(-math.inf, math.inf, math.inf)
+
+
+class CertificateValidity:
+    """Reads the files once, so create it whenever the ports load them."""
+
+    def __init__(self, config: NodeConfig) -> None:
+        self._peer = _read_validity(config.cluster.tls.cert_file, config.cluster.tls.ca_file)
+        self._listeners = [
+            _UNLIMITED if listener.tls_disable else _read_validity(listener.tls_cert_file, config.api.tls.ca_file)
+            for listener in client_listeners(config).values()
+            if not listener.socket_path
+        ]
+
+    def failures(self, now_s: float) -> list[FailedCheck]:
+        """Return the kinds of certificate that a new connection may reject."""
+        kinds = {Check.PEER_CERTIFICATE: [self._peer], Check.API_CERTIFICATE: self._listeners}
+        return [FailedCheck(check) for check, ports in kinds.items() if not all(port.includes(now_s) for port in ports)]
+
+    def locks_out_clients(self, now_s: float) -> bool:
+        """Return whether every TCP listener's own certificate has expired. Clients may know other issuers than ours."""
+        return now_s >= max((listener.end_s for listener in self._listeners), default=math.inf)
+
+
+def _read_validity(cert_file: str, ca_file: str) -> _Validity:
+    try:
+        leaf, *issuers = x509.load_pem_x509_certificates(Path(cert_file).read_bytes())
+        issuers += x509.load_pem_x509_certificates(Path(ca_file).read_bytes())
+    except (OSError, ValueError):
+        return _UNLIMITED  # the port rejects such a file, with a message that names the field
+    return _Validity(
+        start_s=leaf.not_valid_before_utc.timestamp(),
+        end_s=leaf.not_valid_after_utc.timestamp(),
+        chain_end_s=_find_chain_end_s(leaf, issuers),
+    )
+
+
+def _find_chain_end_s(certificate: x509.Certificate, candidates: Sequence[x509.Certificate]) -> float:
+    """Return the end of the chain that lasts longest. A bundle may hold both a renewed CA and its predecessor."""
+    issuers = [candidate for candidate in candidates if issued_by(certificate, candidate)]
+    others = [candidate for candidate in candidates if candidate not in issuers]
+    issuers_end_s = max((_find_chain_end_s(issuer, others) for issuer in issuers), default=math.inf)
+    return min(certificate.not_valid_after_utc.timestamp(), issuers_end_s)
