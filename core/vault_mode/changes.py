@@ -96,6 +96,11 @@ RIGHTS: Sequence[Change] = (
         "It deletes expired issuers, so a policy that allows `tidy` or `config/auto-tidy` also allows that.",
     ),
     Change(
+        "LDAP letter case",
+        "A group alias must have the directory's spelling or be in lower case, as a token's `username` is.",
+        "An alias that is written in this mode matches in any case. On Vault's API, a token has the name as typed.",
+    ),
+    Change(
         "LDAP libraries",
         "A name has one segment.",
         "It may contain `/`, so a policy that allows writing `library/team/*` also allows creating libraries there.",
