@@ -152,7 +152,9 @@ def build_router(
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
             *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
-            *AttentionEngine(checks, intake.committer.gate, intake.runtime.on_inconsistent, plugins.fallbacks).mounts(),
+            *AttentionEngine(
+                checks, intake.committer.gate, intake.runtime.on_inconsistent, plugins.fallbacks, guards.other_clusters
+            ).mounts(),
             *RepairEngine(checks.declarations, guards.check_side_effects, guards.role).mounts(),
             *DestinationsEngine(intake.node_id, plugins.destinations).mounts(),
             *ImportEngine(lambda: intake.role().primary is not None, engines.get(BINARY_TYPE)).mounts(),

@@ -20,6 +20,7 @@ from holdfast.core.attention.fallbacks import (
     fallback_scans,
 )
 from holdfast.core.attention.scan import MountChecks, Scan
+from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import find_mount_table
@@ -65,8 +66,14 @@ class AttentionEngine:
     sole_routes = ("",)
 
     def __init__(
-        self, checks: MountChecks, barrier: Callable[[], Barrier], report: Report, read_fallbacks: ReadFallbacks
+        self,
+        checks: MountChecks,
+        barrier: Callable[[], Barrier],
+        report: Report,
+        read_fallbacks: ReadFallbacks,
+        other_clusters: Callable[[], OtherClusters | None],
     ) -> None:
+        self._other_clusters = other_clusters
         self._read_fallbacks = read_fallbacks
         self._checks = checks
         self._barrier = barrier
@@ -90,6 +97,9 @@ class AttentionEngine:
             for node_id, uses in fallbacks.items()
             if uses is None
         )
+        others = None if ctx.data["after"] else self._other_clusters()
+        if others is not None and (names := ", ".join(sorted(others.clusters().values()))):
+            warnings += (f"this covers only the leases and local mounts of this cluster: repeat it on {names}",)
         return Response(
             data={"items": page.items, "next": "" if cursor is None else self._encrypt(cursor)}, warnings=warnings
         )

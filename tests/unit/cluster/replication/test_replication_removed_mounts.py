@@ -305,3 +305,30 @@ async def test_unmount_at_a_secondary_revokes_a_lease_that_is_issued_before_the_
             await secondary.ask("delete", "sys/mounts/db", timeout_s=30)
         assert raft.propose is propose
         assert engine.users == 0
+
+
+@virtual
+async def test_local_revocation_by_prefix_judges_only_its_own_cluster() -> None:
+    engine = UsersEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await secondary.ask("update", "sys/mounts/db", {"type": "users"})
+        await secondary.ask("update", "db/config")
+        await secondary.ask("read", "db/creds")
+        with pytest.raises(FailedPrecondition, match="HOLDFAST_REVOKE_LOCAL"):
+            await revoke_prefix(primary, "db", secondary)
+        await primary.ask("read", "db/creds")
+        for cluster, users_left in ((primary, 1), (secondary, 0)):
+            cluster.other_clusters = cluster.replication.source.lease_queries
+            data = {"sync": True, "local": True}
+            response = await cluster.respond("update", "sys/leases/revoke-prefix/db", data, lenient=True)
+            assert engine.users == users_left
+            assert not response.status
+
+
+@virtual
+async def test_attention_names_the_clusters_that_it_does_not_cover() -> None:
+    async with primary_and_secondary(UsersEngine()) as (primary, secondary):
+        for cluster, other in ((primary, "the secondary"), (secondary, "the primary")):
+            cluster.other_clusters = cluster.replication.source.lease_queries
+            (warning,) = (await cluster.respond("read", "sys/attention")).warnings
+            assert f"repeat it on {other}" in warning
