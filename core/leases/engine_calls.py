@@ -18,6 +18,7 @@ from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import NewLease, StorageView
 from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.context import Compute, inline
+from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import (
     BINARY_PRIVATE_BYTES_MAX,
@@ -37,7 +38,7 @@ R = TypeVar("R")
 
 
 class EngineFailed(Exception):
-    """An engine's lease hook failed. The message is only the error's class or reason code."""
+    """An engine's lease hook failed. The message is only the error's class or reason code, unless it is EXPLAINED."""
 
 
 class LeaseHooks:
@@ -175,6 +176,8 @@ def _tenant_of(entry: LeaseEntry) -> Tenant:
 
 
 def _to_failure(error: Exception) -> EngineFailed:
+    if isinstance(error, HoldfastError) and error.details == EXPLAINED:
+        return EngineFailed(f"{error.reason}: {error.message}")
     return EngineFailed(error.reason if isinstance(error, HoldfastError) else type(error).__name__)
 
 

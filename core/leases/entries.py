@@ -40,7 +40,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     private: the engine's own data, as JSON.
     due: the time under which the lease is indexed for its next check or revocation attempt.
     tries: the number of failed revocation attempts.
-    problem: the error class of the last failure.
+    problem: the error class of the last failure, with the engine's explanation if it may be shown.
     force: remove the lease even if the engine fails.
     unconfirmed_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can
         take effect (see `plugin/side_effects.py`). Until it is confirmed, the lease has a short provisional TTL.

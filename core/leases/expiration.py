@@ -134,4 +134,4 @@ def failed(entry: LeaseEntry, problem: str, *, tries_max: int, again: datetime) 
     """Return a lease updated for one more failed revocation. again: the time of the next attempt."""
     tries = entry.tries + 1
     state = LeaseState.IRREVOCABLE if tries >= tries_max else LeaseState.REVOKING
-    return msgspec.structs.replace(entry, tries=tries, problem=problem[:64], state=state, due=again)
+    return msgspec.structs.replace(entry, tries=tries, problem=problem[:320], state=state, due=again)

@@ -19,5 +19,8 @@ MISSING_PREREQUISITE: Mapping[str, str] = {"kind": "missing_prerequisite"}
 UNSUITABLE_KEY: Mapping[str, str] = {"kind": "unsuitable_key"}
 """The type or the settings of a key do not allow the operation with these parameters."""
 
+EXPLAINED: Mapping[str, str] = {"kind": "explained"}
+"""The message of a lease hook's error holds no secret, so it may be shown and stored with the lease."""
+
 GENERAL_KINDS = MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE, MISSING_PREREQUISITE, UNSUITABLE_KEY
 """These describe the request that failed, so a caller that reports a subrequest's error replaces them."""

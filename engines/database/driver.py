@@ -53,10 +53,14 @@ class Revocation(NamedTuple):
     statements: the role's revocation statements; empty for the driver's default.
     hosts: the hosts of the user's MySQL accounts, as far as the creation statements reveal them, or the
         authentication database of a MongoDB user.
+    issuer: the result of `UserDriver.create`, if the lease has recorded one.
+    age_s: the time since the user was issued.
     """
 
     statements: Sequence[str] = ()
     hosts: Sequence[str] = ()
+    issuer: str = ""
+    age_s: float = 0
 
 
 class Driver(Protocol):

@@ -107,11 +107,11 @@ class Connections:
         async with self._unreserved_slot(config, until):
             await driver.verify(config, until)
 
-    async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
+    async def create(self, config: Config, user: NewUser, until: Deadline) -> str | None:
         """Wait for a connection slot, then call `UserDriver.create`."""
         driver = await self.user_driver(config)
         async with self._unreserved_slot(config, until):
-            await driver.create(config, user, until)
+            return await driver.create(config, user, until)
 
     async def set_password(
         self, config: Config, username: str, password: str, texts: Sequence[str], until: Deadline

@@ -605,7 +605,8 @@ class DatabaseEngine:
                 public_key=credential.public_key,
                 subject=credential.common_name and f"CN={credential.common_name}",
             )
-            await self._connections.create(config, user, context.until)
+            if issuer := await self._connections.create(config, user, context.until):
+                private["issuer"] = issuer
             if config.binary is None:
                 return {}
             private["username"] = self._connections.plugins.created_name(name)
@@ -622,7 +623,7 @@ class DatabaseEngine:
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=role.max_ttl, private=private | revocation),
             act=SideEffect(
                 do=make,
-                lease_private=(lambda: private | revocation) if config.binary else None,
+                lease_private=lambda: private | revocation,
                 destination=role.db_name,
             ),
         )
@@ -682,7 +683,9 @@ class DatabaseEngine:
                 hosts = private.get("hosts") or find_account_hosts(role.creation_statements if role else ())
                 key = msgspec.msgpack.encode(config)  # a deleted connection shares its name with its successor
                 leases.setdefault((key, name), []).append(context.lease_id)
-                databases.setdefault(key, (config, {}))[1][name] = Revocation(revocation, hosts)
+                age_s = (context.now - context.issued).total_seconds()
+                _, users = databases.setdefault(key, (config, {}))
+                users[name] = Revocation(revocation, hosts, issuer=private.get("issuer", ""), age_s=age_s)
 
         async def drop(key: bytes, config: Config, users: Mapping[str, Revocation]) -> None:
             results: Mapping[str, HoldfastError | None]

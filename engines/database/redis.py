@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
-import re
 import socket
 import ssl
 from collections import deque
@@ -20,11 +19,13 @@ from holdfast.common.insecure import Risk
 from holdfast.common.tls import client_context, tls_reason
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.threads import shut_down_at_deadline
+from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import Revocation
 from holdfast.engines.database.driver_parameters import REDIS, parse_settings
 from holdfast.engines.database.records import Config
+from holdfast.engines.database.redis_nodes import Address, Node, includes_issuer, may_be_elsewhere
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.engines.database.users import NewUser
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable, Unreachable
@@ -46,7 +47,8 @@ requests it, so only the server can remember whether its file may contain one of
 
 _CONNECTION_LOST = "the connection to the database was lost: check that the server is healthy"
 
-_OTHER_NODES = re.compile(rb"^(role:(?!master)|connected_slaves:[1-9]|cluster_enabled:1)", re.MULTILINE)
+_NODES_MAX = 32
+"""The number of other nodes that one revocation asks."""
 
 _Deleted = deque[tuple[str, str]]
 """The address and name of recently deleted users. It explains why a repeated revocation finds no user."""
@@ -93,8 +95,8 @@ class RedisDriver:
     async def verify(self, config: Config, until: Deadline) -> None:
         await self._threads(_verify, config, until)
 
-    async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
-        await self._threads(_create, self._deleted, config, user, until)
+    async def create(self, config: Config, user: NewUser, until: Deadline) -> str:
+        return await self._threads(_create, self._deleted, config, user, until)
 
     async def set_password(
         self,
@@ -114,7 +116,7 @@ class RedisDriver:
     async def delete(
         self, config: Config, users: Mapping[str, Revocation], until: Deadline
     ) -> Mapping[str, HoldfastError | None]:
-        return await self._threads(_delete, self._deleted, config, list(users), until)
+        return await self._threads(_delete, self._deleted, config, users, until)
 
 
 DRIVER = RedisDriver()
@@ -132,11 +134,14 @@ class _Connection(redis.Connection):
     """A connection with Holdfast's TLS context. redis-py's own would trust the system's CAs in addition to ca_cert."""
 
     context: ssl.SSLContext | None = None
+    peer: Address = ("", 0)
+    """The server's numeric address."""
 
     def _connect(self) -> socket.socket:
         stream = socket.create_connection((self.host, self.port), self.socket_timeout)
         stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         shut_down_at_deadline(stream)
+        self.peer = stream.getpeername()[:2]
         return self.context.wrap_socket(stream, server_hostname=self.host) if self.context else stream
 
 
@@ -177,20 +182,25 @@ def _parse_rules(statements: Sequence[str]) -> Sequence[str]:
 
 def _verify(config: Config, until: Deadline) -> None:
     with _connect(config, until) as connection, contextlib.suppress(Unavailable):
-        if _has_other_nodes(connection):
+        if _describe(connection).has_other_nodes:
             message = "users are created and revoked on this server only, not on its replicas, primary or cluster peers"
             log.warning("database_has_other_nodes", server=_address(connection), message=message)
 
 
-def _create(deleted: _Deleted, config: Config, user: NewUser, until: Deadline) -> None:
+def _create(deleted: _Deleted, config: Config, user: NewUser, until: Deadline) -> str:
     with _connect(config, until) as connection:
         # SETUSER would add to an existing user, whom the revocation would then delete.
         if config.username_template and _exists(connection, user.name, until):
             raise NothingDone(FailedPrecondition("the user already exists: add {{random 20}} to username_template"))
+        try:
+            server = _describe(connection)
+        except Unavailable as error:
+            raise NothingDone(error) from None
         with contextlib.suppress(ValueError):  # a template may reuse a name
             deleted.remove((_address(connection), user.name))
         _acl(connection, until, "SETUSER", user.name, "ON", _hash_rule(user.password), *_parse_rules(user.statements))
         _save(connection)
+    return server.as_issuer()
 
 
 def _set_password(config: Config, username: str, password: str, until: Deadline) -> None:
@@ -202,13 +212,16 @@ def _set_password(config: Config, username: str, password: str, until: Deadline)
 
 
 def _delete(
-    deleted: _Deleted, config: Config, names: Sequence[str], until: Deadline
+    deleted: _Deleted, config: Config, users: Mapping[str, Revocation], until: Deadline
 ) -> dict[str, HoldfastError | None]:
     outcomes: dict[str, HoldfastError | None] = {}
+    missing = {}
     with _connect(config, until) as connection:
-        for name in names:
+        server = _describe(connection)
+        for name, revocation in users.items():
             try:
-                _delete_user(deleted, connection, name, until)
+                if not _delete_user(deleted, connection, name, until) and may_be_elsewhere(server, revocation):
+                    missing[name] = revocation
                 outcomes[name] = None
             except NothingDone as nothing:
                 outcomes[name] = nothing.error
@@ -216,34 +229,60 @@ def _delete(
                 outcomes[name] = error
                 return {name: outcome or error for name, outcome in outcomes.items()}  # nothing was saved
         unsaved = _save(connection)
+    for name, doubt in _find_doubts(config, server, missing, until).items():
+        problem = (
+            f"the user is not on this server, but {doubt}: point the connection at the node that has it, or delete it"
+            " on every node and force the revocation"
+        )
+        log.warning("database_user_not_found", server=_address(connection), message=problem)
+        outcomes[name] = FailedPrecondition(problem, details=EXPLAINED)
     return {name: outcome or unsaved for name, outcome in outcomes.items()}
 
 
-def _delete_user(deleted: _Deleted, connection: _Connection, name: str, until: Deadline) -> None:
-    """Users are not replicated, so one that is missing here may exist on the node that had this address before."""
+def _delete_user(deleted: _Deleted, connection: _Connection, name: str, until: Deadline) -> bool:
+    """Return whether the user was deleted from this server, now or by an earlier attempt."""
     user = _address(connection), name
     existed = _acl(connection, until, "DELUSER", name)  # the server also closes the user's connections
     if user in deleted:
-        return
+        return True
     if existed:
         deleted.append(user)
-    elif _has_other_nodes(connection):
-        problem = (
-            "the user is not on this server, but may be on its primary, replicas or cluster peers: point the connection"
-            " at the node that has it, or delete it on every node and force the revocation"
-        )
-        log.warning("database_user_not_found", server=_address(connection), message=problem)
-        raise NothingDone(FailedPrecondition(problem))
+    return bool(existed)
 
 
-def _has_other_nodes(connection: Any) -> bool:
+def _find_doubts(config: Config, server: Node, missing: Mapping[str, Revocation], until: Deadline) -> dict[str, str]:
+    """Ask the nodes that a server replicates with. Return, for each user that may still exist, the reason."""
+    doubts: dict[str, str] = {}
+    others: dict[str, Node] = {}
+    addresses = list(server.neighbors) if missing else []
+    for number, address in enumerate(addresses):
+        if number == _NODES_MAX or not all(address):
+            return dict.fromkeys(missing, "not all of its replicas can be asked") | doubts
+        try:
+            with _connect(config, until, address) as connection:
+                node = _describe(connection)
+                found = [name for name in missing if _exists(connection, name, until)]
+        except (NothingDone, Unavailable):
+            doubt = f"may be on {join_address(*address)}, which cannot be asked with the connection's settings"
+            return dict.fromkeys(missing, doubt) | doubts
+        doubts |= dict.fromkeys(found, f"exists on {join_address(*address)}")
+        if node.run_id != server.run_id:
+            others[node.run_id] = node
+        addresses += [other for other in node.neighbors if other not in addresses and other != server.address]
+    for name, revocation in missing.items():
+        if not includes_issuer(server, others.values(), revocation):
+            doubts.setdefault(name, "may be on a former primary, a disconnected replica or a cluster peer")
+    return doubts
+
+
+def _describe(connection: _Connection) -> Node:
     try:
         info = _run(connection, "INFO")
+        return Node.parse(connection.peer, info if isinstance(info, bytes) else b"")
     except redis.ResponseError:  # INFO is not a required permission
-        return False
+        return Node.parse(connection.peer, b"")
     except _FAILURES:
         raise Unreachable(_CONNECTION_LOST) from None
-    return isinstance(info, bytes) and _OTHER_NODES.search(info) is not None
 
 
 def _save(connection: _Connection) -> HoldfastError | None:
@@ -262,7 +301,8 @@ def _save(connection: _Connection) -> HoldfastError | None:
         if _has_marker(connection) is not False:
             failure = FailedPrecondition(
                 "the database cannot write its ACL file, which may contain the user: see its log. If the file is meant"
-                " to be read-only and contains no dynamic user, add -acl|save to the connection's user"
+                " to be read-only and contains no dynamic user, add -acl|save to the connection's user",
+                details=EXPLAINED,
             )
     except _FAILURES:
         failure = Unreachable(_CONNECTION_LOST)
@@ -317,9 +357,11 @@ def _acl(connection: Any, until: Deadline, subcommand: str, *arguments: str) -> 
 
 
 @contextlib.contextmanager
-def _connect(config: Config, until: Deadline) -> Iterator[_Connection]:
-    """Log in, trying each password. Raises NothingDone."""
+def _connect(config: Config, until: Deadline, address: Address | None = None) -> Iterator[_Connection]:
+    """Log in, trying each password. address: of another node than the connection's. Raises NothingDone."""
     server = _parse_server(config)
+    if address is not None:
+        server = server._replace(host=address[0], port=address[1])
     for password in config.target.passwords:
         login = {"username": config.username, "password": password, "socket_timeout": until.remaining_s() / 2}
         connection: Any = _Connection(server.host, server.port, protocol=2, driver_info=None, **login)  # type: ignore[no-untyped-call]

@@ -78,8 +78,11 @@ class UserDriver(Protocol):
         """Connect and log in."""
         ...
 
-    async def create(self, config: Config, user: NewUser, until: Deadline) -> None:
-        """Create a user. If that fails partway, run its rollback statements."""
+    async def create(self, config: Config, user: NewUser, until: Deadline) -> str | None:
+        """Create a user. If that fails partway, run its rollback statements.
+
+        Return a description of the server, if `delete` needs it as `Revocation.issuer`.
+        """
         ...
 
     async def set_password(
