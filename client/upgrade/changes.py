@@ -66,6 +66,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
             in_vault_mode(checks.policies("mixed_case")),
             "These rules no longer need a grant of the lowercase path: remove those that must not apply.",
         ),
+        Change("names and timeouts", _DEPLOYMENT),
         Change("sys/capabilities", _CLIENTS),
         Change(
             "rejected renewal checks",

@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 
 import structlog
 
+from holdfast.common.network.connect import AGE_MAX_S
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
@@ -45,6 +46,8 @@ class Target:
     username: str = field(repr=False)
     passwords: Sequence[str] = field(repr=False)
     tls: Tls = Tls()
+    age_max_s: float = AGE_MAX_S
+    """How long a connection may be reused."""
 
 
 class Revocation(NamedTuple):

@@ -116,7 +116,7 @@ class ConnectionPool:
         while idle := self._idle.get(target):
             expiry, connection = idle.popitem()
             try:
-                is_old = is_too_old(connection.info.host, self._opened_s[connection])
+                is_old = is_too_old(connection.info.host, self._opened_s[connection], target.age_max_s)
                 if expiry.get_loop() is loop and not is_old:
                     expiry.cancel()
                     await connection.execute(b"DISCARD ALL")

@@ -15,6 +15,8 @@ from typing import Any, ClassVar, TypeVar
 
 import msgspec
 
+from holdfast.common.durations import parse_seconds
+from holdfast.common.network.connect import AGE_MAX_S
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, StorageView, records
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
@@ -82,7 +84,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
             self.tls_certificate_key or self.private_key,
         )
         tls = Tls(self.tls_ca, certificate, key, self.tls_server_name, self.tls_skip_verify)
-        return Target(self.connection_url, self.username, passwords, tls)
+        lifetime_s = float(parse_seconds(self.max_connection_lifetime) or 0)
+        age_max_s = lifetime_s if 0 < lifetime_s < AGE_MAX_S else AGE_MAX_S
+        return Target(self.connection_url, self.username, passwords, tls, age_max_s)
 
     @property
     def address(self) -> str:

@@ -16,11 +16,12 @@ import redis
 import structlog
 
 from holdfast.common.insecure import Risk
-from holdfast.common.tls import client_context, tls_reason
+from holdfast.common.network.connect import tls_handshake, verifies_name
+from holdfast.common.tls import client_context, describe_failure, tls_reason
 from holdfast.core.outbound.destinations import join_address
-from holdfast.core.outbound.threads import shut_down_at_deadline
+from holdfast.core.outbound.sockets import open_for_caller
 from holdfast.core.plugin.error_kinds import EXPLAINED
-from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, Threads
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import Revocation
 from holdfast.engines.database.driver_parameters import REDIS, parse_settings
@@ -138,11 +139,11 @@ class _Connection(redis.Connection):
     """The server's numeric address."""
 
     def _connect(self) -> socket.socket:
-        stream = socket.create_connection((self.host, self.port), self.socket_timeout)
-        stream.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        shut_down_at_deadline(stream)
+        timeout_s = self.socket_timeout or SIDE_EFFECT_S
+        stream = open_for_caller(self.host, self.port, verified=verifies_name(self.context), timeout_s=timeout_s)
         self.peer = stream.getpeername()[:2]
-        return self.context.wrap_socket(stream, server_hostname=self.host) if self.context else stream
+        with tls_handshake():
+            return self.context.wrap_socket(stream, server_hostname=self.host) if self.context else stream
 
 
 def _parse_server(config: Config) -> _Server:
@@ -386,6 +387,6 @@ def _log_in(connection: Any) -> bool:
         if reason := tls_reason(error):
             problem = f"the TLS handshake with the database failed ({reason}): check ca_cert and tls_certificate_key"
             raise NothingDone(FailedPrecondition(problem)) from None
-        problem = f"the database cannot be reached ({type(error).__name__}): check host, port and tls"
+        problem = f"the database cannot be reached ({describe_failure(error)}): check host, port and tls"
         raise NothingDone(Unreachable(problem)) from None
     return True
