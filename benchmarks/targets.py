@@ -12,6 +12,7 @@ import yaml
 
 from holdfast.benchmarks.record import Comparison, Record, Series
 from holdfast.benchmarks.servers.contract import WITH_WORKERS
+from holdfast.common.yaml_loader import load_yaml
 
 DEFAULT = Path(__file__).with_name("targets.yaml")
 
@@ -106,7 +107,7 @@ class Verdict:
 def read(path: Path, suite: str = "") -> list[Target]:
     """Read the targets of a file, except those of another suite. Raises TargetsError."""
     try:
-        targets = msgspec.convert(yaml.safe_load(path.read_text()), list[Target])
+        targets = msgspec.convert(load_yaml(path.read_text()), list[Target])
     except (OSError, yaml.YAMLError, ValueError) as error:
         raise TargetsError(f"{path}: {error}") from error
     return [target for target in targets if target.suite in ("", suite)]

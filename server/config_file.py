@@ -20,6 +20,7 @@ import yaml
 from holdfast.cluster.seal.providers import credentials as provider_credentials
 from holdfast.cluster.seal.providers.contract import NAME_PATTERN, NAME_RULE
 from holdfast.common.insecure import FORBIDDEN
+from holdfast.common.yaml_loader import BoundedLoader, load_yaml
 from holdfast.gateways.http import settings as listener_settings
 from holdfast.server import vault_config
 from holdfast.server.config import (
@@ -195,7 +196,7 @@ def _validate_translation(translation: vault_config.Translation, path: Path, fol
 
 def _parse_yaml(text: str, path: Path) -> dict[str, Any]:
     try:
-        document = yaml.load(text, Loader=_StrictLoader)  # noqa: S506 - _StrictLoader is a SafeLoader
+        document = load_yaml(text, _StrictLoader)
     except yaml.YAMLError as error:
         raise ConfigError(f"{path}: not valid YAML: {_yaml_problem(error)}") from error
     if not isinstance(document, dict):
@@ -255,12 +256,12 @@ def _fill_from_environment(document: dict[str, Any]) -> None:
             section.setdefault(key, value)
 
 
-class _StrictLoader(yaml.SafeLoader):
+class _StrictLoader(BoundedLoader):
     """A safe YAML loader that rejects duplicate keys in a mapping."""
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:  # noqa: FBT001
         seen: set[Hashable] = set()
-        for key_node, _ in node.value:
+        for key_node, _ in node.value if isinstance(node, yaml.MappingNode) else ():
             key = self.construct_object(key_node, deep=True)
             if isinstance(key, Hashable):
                 if key in seen:

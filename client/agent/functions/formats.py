@@ -14,6 +14,7 @@ import yaml
 
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.values import JsonNumber, Struct, float_text, numeric, text, to_bytes
+from holdfast.common.yaml_loader import BoundedLoader
 
 _INVALID_BYTE = re.compile("[\ud800-\udfff]")
 
@@ -136,7 +137,7 @@ def _compare_yaml_keys(one: Any, other: Any) -> int:
     return -1 if rank(one) < rank(other) else 1
 
 
-class _Loader(yaml.SafeLoader):
+class _Loader(BoundedLoader):
     """Resolves unquoted scalars as Go does: for example, dates and times stay strings."""
 
     def resolve(self, kind: type[yaml.Node], value: str, implicit: tuple[bool, bool]) -> Any:

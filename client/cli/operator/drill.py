@@ -22,6 +22,7 @@ from holdfast.client.config import lookup
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system import require_unix
+from holdfast.common.yaml_loader import load_yaml
 from holdfast.proto.errors import PermissionDenied, Unauthenticated, Unavailable
 
 DRILL = "HOLDFAST_DRILL"
@@ -173,7 +174,7 @@ def _shape_from_cluster(app: App) -> dict[str, Any]:
 def _shape_from_file(path: Path) -> dict[str, Any]:
     """Read the drill settings from a node.yaml. Raises LocalError if the file is invalid."""
     try:
-        content = yaml.safe_load(path.read_text())
+        content = load_yaml(path.read_text())
         members = content.get("cluster", {}).get("initial_members") or []
         seal = content.get("seal") or {}
         grace_s = parse_duration(str(seal.get("quorum_loss_grace", "15s")), field="quorum_loss_grace").total_seconds()

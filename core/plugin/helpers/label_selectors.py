@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 
 import yaml
 
+from holdfast.common.yaml_loader import BoundedLoader, load_yaml
 from holdfast.core.plugin import Text
 from holdfast.proto.errors import InvalidArgument
 
@@ -19,13 +20,16 @@ _OPERATORS = {
 }
 
 
+class _NoAliasLoader(BoundedLoader):
+    def fetch_alias(self) -> None:
+        raise yaml.YAMLError("aliases are not supported")
+
+
 def parse_document(text: str) -> Any:
     """Parse JSON or YAML, returning None if it is invalid. YAML aliases are rejected: a few can expand to gigabytes."""
     try:
-        if any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(text, yaml.SafeLoader)):
-            return None
-        return yaml.safe_load(text)
-    except (yaml.YAMLError, ValueError, RecursionError):
+        return load_yaml(text, _NoAliasLoader)
+    except yaml.YAMLError:
         return None
 
 
