@@ -42,6 +42,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }} rejects writes ({{ $labels.reason }}). Run `holdfast status` at the leader."
           runbook: docs/operations/health.md#writes-are-rejected
+      - alert: HoldfastLeaderUnreachable
+        expr: holdfast_service_reason{reason="leader_unreachable"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is ready but cannot forward writes. Run `holdfast status` at that node."
+          runbook: docs/operations/health.md#writes-are-rejected
+      - alert: HoldfastCheckFailing
+        expr: holdfast_failed_checks > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} fails its {{ $labels.check }} check. Run `holdfast status` at that node."
+          runbook: docs/operations/health.md#a-check-fails
       - alert: HoldfastQuorumContactLost
         expr: holdfast_quorum_contact_age_seconds > 10 and holdfast_sealed == 0
         labels: {severity: warning}

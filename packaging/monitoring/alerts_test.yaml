@@ -227,3 +227,16 @@ tests:
         exp_samples:
           - {labels: '{alertname="HoldfastSecondaryUnaudited"}', value: 1}
           - {labels: '{alertname="HoldfastSettingsDiffer"}', value: 1}
+
+  - name: a follower's calls to the leader fail
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_service_reason{job="h", instance="a", reason="leader_unreachable"}', values: "0x4 1x10"}
+      - {series: 'holdfast_failed_checks{job="h", instance="a", check="calls"}', values: "0x4 1x10"}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - {labels: '{alertname="HoldfastLeaderUnreachable"}', value: 1}
+          - {labels: '{alertname="HoldfastCheckFailing"}', value: 1}
