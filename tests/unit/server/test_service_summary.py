@@ -27,8 +27,9 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
     Unavailable,
+    Unimplemented,
 )
-from holdfast.server.member_status import MemberStatus
+from holdfast.server.member_status import STATUS_CALL, MemberStatus
 from holdfast.storage.transaction import Transaction
 
 RAFT = "sys/storage/raft"
@@ -284,6 +285,60 @@ def test_follower_reports_the_leaders_full_disk_and_its_own_lag() -> None:
         assert await readiness(follower) == (True, "")
 
     run_sites(scenario, 3, create=create_members)
+
+
+def test_broken_link_between_followers_lowers_tolerance_and_leaves_them_ready() -> None:
+    async def scenario(leader: Site, first: Site, second: Site) -> None:
+        endpoint = first.cluster.running_node().endpoint
+        endpoint._on_disconnected(second.cluster.name)
+        await asyncio.sleep(8)
+        status = await read(leader)
+        assert status["failure_tolerance"] == 0
+        assert first.cluster.name in status["next_step"]
+        assert (await read(first, "sys/seal-status"))["failed_checks"] == [
+            {"check": "link", "member": second.cluster.name}
+        ]
+        assert 'holdfast_failed_checks{check="link"} 1.0' in await scrape(first)
+        assert await readiness(first) == (True, "")
+        endpoint._on_connected(second.cluster.name)
+        assert (await read(leader))["failure_tolerance"] == 1
+
+    run_sites(scenario, 3, create=create_members)
+
+
+def test_follower_whose_calls_to_the_leader_hang_reports_it_and_stays_ready() -> None:
+    async def scenario(leader: Site, follower: Site, _other: Site) -> None:
+        await leader.put("a")
+        leader.cluster.network.silent = True
+        follower.disconnect(leader)  # Raft messages still arrive
+        await asyncio.sleep(18)
+        assert await readiness(follower) == (True, "leader_unreachable")
+        assert (await read(follower))["serves_writes"] is False
+        assert await follower.get() == "a"
+        with pytest.raises(HoldfastError):
+            await follower.put("b")
+        leader.cluster.network.cut.clear()
+        await asyncio.sleep(8)
+        assert await readiness(follower) == (True, "")
+        await follower.put("c")
+
+    run_sites(scenario, 3, create=create_members)
+
+
+def test_single_failure_load_and_an_earlier_release_break_no_link() -> None:
+    async def scenario(leader: Site, follower: Site) -> None:
+        errors = [Unavailable("stall"), Overloaded("full"), Unimplemented("old"), Unavailable("stall")]
+
+        async def reply(_caller: str, _payload: bytes) -> bytes:
+            raise errors.pop(0) if errors else Unimplemented("old")
+
+        leader.cluster.running_node().endpoint.member_handlers[STATUS_CALL] = reply
+        for _ in range(30):
+            await asyncio.sleep(0.5)
+            assert "failed_checks" not in await read(follower, "sys/seal-status")
+        assert not errors
+
+    run_sites(scenario, 2, create=create_members)
 
 
 def test_unsealed_member_of_an_earlier_release_counts_as_ready() -> None:

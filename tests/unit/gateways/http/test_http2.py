@@ -202,6 +202,28 @@ async def test_a_stream_whose_client_neither_reads_nor_sends_is_cancelled(app, f
         assert not wire.connection.server.tasks
 
 
+@pytest.mark.parametrize(
+    ("age_s_min", "paths", "moves"),
+    [
+        (0.0, ["/"], True),
+        (3600.0, ["/"], False),
+        (0.0, ["/v1/sys/seal-status"], True),
+        (0.0, ["/v1/sys/unseal", "/v1/sys/seal-status", "/holdfast.v1.SysService/Unseal"], False),
+        (0.0, ["/v1/sys/unseal", "/"], True),
+    ],
+)
+async def test_unready_node_moves_a_client_unless_it_is_new_or_unsealing(
+    monkeypatch: pytest.MonkeyPatch, age_s_min: float, paths: list[str], moves: bool
+) -> None:
+    monkeypatch.setattr("holdfast.gateways.http.http2.MOVE_AGE_S_MIN", age_s_min)
+    async with connect() as wire:
+        wire.connection.server.moves_clients = True
+        await wire.send(HTTP2_START)
+        for number, path in enumerate(paths):
+            await wire.send(request_frame(2 * number + 1, path=path))
+        assert [frame[0] for frame in wire.take_frames(HEADERS, GOAWAY)] == [HEADERS] * len(paths) + [GOAWAY] * moves
+
+
 async def test_shutdown_serves_streams_in_flight() -> None:
     async with connect() as wire:
         await wire.send(HTTP2_START)

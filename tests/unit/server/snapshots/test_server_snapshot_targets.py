@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import boto3
 import pytest
@@ -197,3 +198,27 @@ def test_a_snapshot_is_stored_with_the_configured_encryption(s3: str, tmp_path: 
     target.store(tmp_path / "a", "a", hashlib.sha256(b"a").digest())
     head = target._client.head_object(Bucket="encrypted", Key="a")
     assert (head["ServerSideEncryption"], head["SSEKMSKeyId"]) == ("aws:kms", "alias/k")
+
+
+def test_check_of_a_directory_leaves_nothing_behind(tmp_path: Path) -> None:
+    FolderTarget(tmp_path).check_writable()
+    FolderTarget(tmp_path / "later").check_writable()
+    assert not list(tmp_path.iterdir())
+
+
+def test_check_of_a_bucket_needs_uploads_and_accumulates_none(s3: str) -> None:
+    target = s3_target(s3, "checked")
+    client = target._client
+    denied = client.exceptions.ClientError({"Error": {"Code": "AccessDenied"}}, "any")
+    with mock.patch.object(client, "abort_multipart_upload", side_effect=denied):
+        target.check_writable()
+        target.check_writable()
+    assert len(client.list_multipart_uploads(Bucket="checked")["Uploads"]) == 1
+    target.check_writable()
+    assert not client.list_multipart_uploads(Bucket="checked").get("Uploads")
+    assert not client.list_objects_v2(Bucket="checked")["KeyCount"]
+    with (
+        mock.patch.object(client, "create_multipart_upload", side_effect=denied),
+        pytest.raises(Unavailable, match="AccessDenied"),
+    ):
+        target.check_writable()
