@@ -25,9 +25,9 @@ class BoundedLoader(yaml.SafeLoader):
 
     def fetch_more_tokens(self) -> None:
         try:
-            super().fetch_more_tokens()  # type: ignore[no-untyped-call]
+            super().fetch_more_tokens()
         except (ValueError, OverflowError):
-            raise _error("invalid escape or number", self.get_mark()) from None  # type: ignore[no-untyped-call]
+            raise _error("invalid escape or number", self.get_mark()) from None
 
     def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
         if self._depth >= DEPTH_MAX and parent is not None:

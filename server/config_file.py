@@ -259,7 +259,7 @@ def _fill_from_environment(document: dict[str, Any]) -> None:
 class _StrictLoader(BoundedLoader):
     """A safe YAML loader that rejects duplicate keys in a mapping."""
 
-    def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:  # noqa: FBT001
+    def construct_mapping(self, node: Any, deep: bool = False) -> dict[Hashable, Any]:  # noqa: FBT001
         seen: set[Hashable] = set()
         for key_node, _ in node.value if isinstance(node, yaml.MappingNode) else ():
             key = self.construct_object(key_node, deep=True)
