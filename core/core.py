@@ -454,6 +454,18 @@ class Core:
         self._stages.logins.failures.clear_all()
         self._on_clear()
 
+    @property
+    def ttls_s(self) -> tuple[int, int]:
+        """The system's default and maximum TTL that are in effect."""
+        return self._admission.contexts.ttls_s
+
+    def set_ttls(self, ttls_s: Sequence[int]) -> None:
+        """Adopt the leader's default and maximum TTL."""
+        contexts = self._admission.contexts
+        if tuple(ttls_s) != contexts.ttls_s:
+            contexts.default_ttl_s, contexts.longest_ttl_s = ttls_s
+            self._cache.clear()  # cached decisions contain handler contexts
+
     def check_serving(self) -> None:
         """Raise Unavailable while this cluster serves no requests, as on a disaster recovery secondary."""
         if (check := self._guards.role().check_serving) is not None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 
 import msgspec
@@ -40,6 +40,8 @@ class _Query(msgspec.Struct, frozen=True):
 
 class _Reading(msgspec.Struct, frozen=True):
     time_s: float
+    ttls_s: tuple[int, int] | None = None
+    """The leader's `default_lease_ttl` and `max_lease_ttl`. Releases up to 0.5.0 omit them."""
 
 
 class ClockSync(Collector):
@@ -60,10 +62,21 @@ class ClockSync(Collector):
         self._reports: dict[str, tuple[float, float]] = {}
         """On the leader: each follower's latest skew, and when it arrived."""
         self._warned = False
+        self._own_ttls_s: tuple[int, int] | None = None
+        self._set_ttls: Callable[[tuple[int, int]], None] = lambda _ttls_s: None
         self.round_trip_ms = 0
         """How long the last reading of the leader's clock took; 0 on the leader."""
         calls.serve(CALL, self._serve)
         consensus.on_role_change(lambda _status: self._role_changed())
+
+    def share_ttls(self, own_ttls_s: tuple[int, int], set_ttls: Callable[[tuple[int, int]], None]) -> None:
+        """Send this node's default and maximum TTL with its time. set_ttls: receives those that are in effect."""
+        self._own_ttls_s = own_ttls_s
+        self._set_ttls = set_ttls
+
+    def _adopt_ttls(self, leader_ttls_s: tuple[int, int] | None) -> None:
+        if ttls_s := leader_ttls_s or self._own_ttls_s:
+            self._set_ttls(ttls_s)
 
     async def wait_until_set(self, timeout_s: float) -> None:
         """Wait for the first reading of a new leader's clock. Raises Unavailable.
@@ -121,6 +134,7 @@ class ClockSync(Collector):
             reading = decode_message(reply, _Reading, "the leader's time")
         except Unimplemented:
             self._clock.set_offset(None)
+            self._adopt_ttls(None)
             self._measured = ""
             self._mark_checked(leader_id)
             return OLD_LEADER_EVERY_S
@@ -130,6 +144,7 @@ class ClockSync(Collector):
             return RETRY_S if self._measured != leader_id else EVERY_S
         if self._consensus.leader_id() == leader_id:
             self._clock.observe(reading.time_s, sent_s=sent_s, received_s=self._monotonic())
+            self._adopt_ttls(reading.ttls_s)
             self.round_trip_ms = round((self._monotonic() - sent_s) * 1000)
             self._measured = leader_id
             self._mark_checked(leader_id)
@@ -153,6 +168,7 @@ class ClockSync(Collector):
         self._reports.clear()
         if self._consensus.leads():
             self._clock.set_offset(None)
+            self._adopt_ttls(None)
             self._measured, self.round_trip_ms = self._node_id, 0
             self._mark_checked(self._node_id)
 
@@ -170,4 +186,4 @@ class ClockSync(Collector):
             raise NotLeader("this node is not the leader")
         if (skew_s := decode_message(payload, _Query, "a request for the time").skew_s) is not None:
             self._reports[caller] = skew_s, self._monotonic()
-        return msgspec.msgpack.encode(_Reading(self._clock.now_s()))
+        return msgspec.msgpack.encode(_Reading(self._clock.now_s(), self._own_ttls_s))

@@ -43,6 +43,11 @@ class Contexts:
     authenticated: WorkerPool = field(default_factory=WorkerPool)
     public: WorkerPool = field(default_factory=lambda: WorkerPool(name="password", nice=UNAUTHENTICATED_NICE))
 
+    @property
+    def ttls_s(self) -> tuple[int, int]:
+        """The system's default and maximum TTL."""
+        return self.default_ttl_s, self.longest_ttl_s
+
     def build(
         self, routed: RoutedRequest, auth_mounts: Container[str], now: datetime, subrequest: Subrequest
     ) -> HandlerContext:

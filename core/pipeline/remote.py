@@ -97,11 +97,15 @@ class RemoteWritePath(WritePath):
         change meanwhile, the request is authorized again.
         """
         call = write.call
+        contexts = self._stages.admission.contexts
+        ttls_s = contexts.ttls_s
         txn, (admitted, lock_key) = await self._committer.evaluate_optimistically(call, self._admit_with_lock, begun)
         if lock_key and admitted.is_public:  # a credential with a use limit
             raise HandOver
         # Not every read of a write is a precondition. The barrier also waits for the cluster's clock.
         await self._committer.consensus.read_barrier(timeout_s=min(CATCH_UP_S, call.deadline.remaining_s()))
+        if contexts.ttls_s != ttls_s:  # a new leader's arrived with its clock
+            raise HandOver
         if lock_key in self.locks:  # contended objects queue at the leader
             raise HandOver
         return txn, (admitted, lock_key)

@@ -121,6 +121,7 @@ class WorkerService:
         self._unsubscribe = parts.consensus.subscribe(self._applied)
         self._send_keys()
         self._send_if_changed("clock", self._parts.clock_offset_s())
+        self._send_if_changed("ttls", self._parts.core.ttls_s)
 
     def clear_caches(self) -> None:
         """Clear the worker's caches."""
@@ -165,6 +166,7 @@ class WorkerService:
         """Raise unless this node may serve. The worker receives the result after all changes applied so far."""
         self._send_keys()
         self._send_if_changed("clock", self._parts.clock_offset_s())
+        self._send_if_changed("ttls", self._parts.core.ttls_s)
         self._parts.core.check_serving()
 
     def _read_barrier(self, timeout_s: float) -> Coroutine[Any, Any, None] | None:

@@ -98,6 +98,7 @@ class WorkerCore:
         self.inspector = self._core.inspector
         self._consensus.subscribe(self._applied)
         link.handlers["clear_caches"] = self._core.clear_caches
+        link.handlers["ttls"] = self._core.set_ttls
 
     async def handle(self, request: Request) -> Response:
         """Serve a request like `Core.handle`."""
