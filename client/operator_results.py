@@ -59,6 +59,8 @@ class SealStatus:
     """Why the node does not serve every request, such as "audit_failed"; empty if it knows of no reason."""
     replication_dr_mode: str = ""
     replication_performance_mode: str = ""
+    differing_settings: tuple[str, ...] = ()
+    """The cluster settings of node.yaml in which members differ."""
 
 
 @dataclass(frozen=True)
@@ -80,6 +82,8 @@ class ServiceStatus:
     replication_dr_mode: str
     replication_performance_mode: str
     vault_mode: bool
+    differing_settings: tuple[str, ...] = ()
+    """Each cluster setting that differs from this node's, with the member."""
 
 
 @dataclass(frozen=True)

@@ -11,11 +11,12 @@ from typing import Any
 import msgspec
 import structlog
 
+from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.audit.devices import TEST_S, AuditDevices
-from holdfast.core.audit.table import Device
+from holdfast.core.audit.devices import TEST_S, AuditDevices, enabled_devices
+from holdfast.core.audit.table import TABLE_PATH, Device
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError, Unimplemented
@@ -95,6 +96,16 @@ class Auditing:
     async def can_audit(self) -> bool:
         """Return whether an audit device accepts a test entry on this node, or none is enabled. Raises Sealed."""
         return await self.devices.can_record(Transaction(self._consensus, self._barrier()))
+
+    async def is_audited(self) -> bool | None:
+        """Return whether this node has an audit device, or None if it cannot read the device table."""
+        try:
+            record = await Transaction(self._consensus, self._barrier()).get(TABLE_PATH)
+            return bool(enabled_devices(record, self.devices.declared))
+        except HoldfastError as error:
+            if is_local_damage(error):
+                raise
+            return None
 
     def unsealed(self) -> None:
         """Record in the background that the node was unsealed. This is also the first test of its devices."""

@@ -24,6 +24,10 @@ class MemberStatus(msgspec.Struct, frozen=True, kw_only=True):
     version: str
     unready_reason: str = ""
     """Empty if the member is ready. Releases up to 0.4.0 omit it, and count as ready while they are unsealed."""
+    settings: dict[str, bytes] = {}
+    """The digest of each cluster setting. Releases up to 0.5.0 omit them."""
+    primary_audited: bool = False
+    """On the leader of a secondary: whether the primary is known to have an audit device."""
     failed_checks: tuple[FailedCheck, ...] = ()
     """Releases up to 0.5.0 omit it, so their links are judged by the other end alone."""
 

@@ -122,6 +122,9 @@ from holdfast.server.service.links import LinkMonitor
 from holdfast.server.service.members import MemberHealth
 from holdfast.server.service.metrics import ServiceCollector
 from holdfast.server.service.monitor import ServiceMonitor
+from holdfast.server.settings.comparison import SettingsComparison
+from holdfast.server.settings.copies import export_settings
+from holdfast.server.settings.scopes import compute_digests
 from holdfast.server.snapshots.comparison import SnapshotComparer
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
@@ -200,6 +203,7 @@ class Node:
         self._prepare_snapshots()
         self._make_leader_loops()
         self._watch_members()
+        self._compare_settings()
         self._serve_requests()
         self._wire_gateways()
 
@@ -511,6 +515,7 @@ class Node:
             on_authorized=self._clients.collector.note,
             on_acme_order=self._clients.collector.note_acme_order,
         )
+        self._clock_sync.share_ttls(self._core.ttls_s, self._core.set_ttls)
         self._watches = Watches(
             self._consensus,
             watches_max=WATCHES_MAX,
@@ -543,6 +548,19 @@ class Node:
         self._member_health = MemberHealth(self._consensus, self._raft.autopilot_state, self._statuses.query)
         self._metrics.before_scrape(self._member_health.refresh)
         self._metrics.add_collector(AutopilotCollector(self._member_health.latest))
+
+    def _compare_settings(self) -> None:
+        """Set up the comparison of this node's cluster settings with the other members'."""
+        self._digests = compute_digests(self._config)
+        self._settings = SettingsComparison(
+            self._digests,
+            consensus=self._consensus,
+            replication=self._replication,
+            query=self._statuses.query,
+            is_audited=self._auditing.is_audited,
+        )
+        self._loops.append(self._leader_loop("settings", self._settings.step))
+        self._metrics.add_collector(self._settings)
 
     def _watch_service(self, guards: Guards) -> None:
         """Set up the summary of this node's service."""
@@ -607,6 +625,7 @@ class Node:
                 health=self._health,
                 settle=lambda: self._service.settle(),
                 reminder=lambda: f"{self._feature_level.reminder()} {self._safety_copies.reminder()}".strip(),
+                differing_settings=self._settings.list_names,
                 import_state=self._import_status.get_state,
                 in_drill=self._replication.in_drill,
                 found_cluster=self._automatic_join.found_cluster,
@@ -618,6 +637,7 @@ class Node:
             *ServiceStatusPaths(
                 health=self._health,
                 members=self._member_health,
+                differing_settings=self._settings.describe,
                 is_vault_mode=lambda: self._core.inspector.is_vault_mode(),
                 calls=self._network,
                 runtime=runtime,
@@ -684,7 +704,12 @@ class Node:
                 runtime=runtime,
             ).mounts(),
             *self._replication.mounts(operation_tokens, self._seal, self._safety_copies, self._auditing),
-            *Redemption(consensus, lambda request: self._core.serve_unauthenticated(request), runtime=runtime).mounts(),
+            *Redemption(
+                consensus,
+                lambda request: self._core.serve_unauthenticated(request),
+                settings=export_settings(self._config),
+                runtime=runtime,
+            ).mounts(),
         ]
 
     def _on_fatal(self, error: Fatal) -> None:
@@ -750,6 +775,8 @@ class Node:
             sealed=self._seal.sealed,
             version=holdfast.__version__,
             unready_reason=reason,
+            settings=self._digests,
+            primary_audited=self._replication.reporter.primary_audited,
             failed_checks=self._failed_checks(),
         )
 

@@ -54,6 +54,8 @@ def status(app: App, *, ready: bool) -> None:
     if service is not None and not seal_status.reason:  # add what only the leader knows
         next_step = f"{service.next_step} {seal_status.next_step}".strip()
         seal_status = replace(seal_status, reason=service.reason, next_step=next_step)
+    if service is not None and service.differing_settings:  # these name the members
+        seal_status = replace(seal_status, differing_settings=service.differing_settings)
     facts = status_facts(seal_status) | _service_facts(service)
     app.show(facts, lambda: status_text(seal_status, _service_rows(seal_status, service)))
     if seal_status.sealed or (ready and (seal_status.ready is False or not seal_status.leader_id)):
@@ -121,6 +123,7 @@ def status_facts(status: SealStatus) -> dict[str, Any]:
         **({"import_state": status.import_state} if status.import_state else {}),
         **({"drill": True} if status.drill else {}),
         **({"foreign_peers": list(status.foreign_peers)} if status.foreign_peers else {}),
+        **({"differing_settings": list(status.differing_settings)} if status.differing_settings else {}),
     }
 
 
@@ -156,6 +159,8 @@ def status_text(status: SealStatus, service_rows: Mapping[str, object] | None = 
     modes = {"DR": status.replication_dr_mode, "performance": status.replication_performance_mode}
     if roles := [f"{kind} {mode}" for kind, mode in modes.items() if mode not in ("", "disabled")]:
         rows["Replication"] = ", ".join(roles)
+    if status.differing_settings:
+        rows["Differing Settings"] = ", ".join(status.differing_settings)
     rows["Cluster Name"] = status.cluster_name
     if status.cluster_id:
         rows["Cluster ID"] = status.cluster_id

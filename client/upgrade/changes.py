@@ -82,6 +82,9 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("KV writes with a trailing slash", _CLIENTS),
         Change("Redis and Valkey replicas", checks.redis_connections, "Let the nodes reach their replicas."),
         Change("restores", _DEPLOYMENT),
+        Change("join tokens", "your provisioning scripts"),
+        Change("new performance secondaries", "your provisioning scripts"),
+        Change("TTLs on followers", "each node's configuration"),
         Change("deleted transit keys", _CLIENTS),
     ),
     "0.4.0": (

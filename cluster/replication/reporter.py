@@ -71,6 +71,8 @@ class Reporter:
         self._silent_until_s = float("-inf")
         self._downstream_reached = self._downstream_next = _Checkpoint()
         self.released: wire.Released | None = None
+        self.primary_audited = False
+        """Whether the primary had an audit device when it last told this node."""
         self.supported_level = 0
         """The highest feature level that this cluster and its own secondaries support; 0 while that is unknown."""
 
@@ -87,6 +89,7 @@ class Reporter:
             if not self._raft.leader_term() or (expected and now_s >= self._silent_until_s):
                 self._last_s = now_s  # another node may have reported until now
             self._stamps.clear()
+            self.primary_audited = False
             await self.stop()
             return EVERY_S
         if now_s >= self._silent_until_s:
@@ -106,11 +109,14 @@ class Reporter:
                 released=self.released,
                 lease_queries=self._source.lease_queries.outgoing(),
                 supported_level=self.supported_level,
+                audited=self._source.audited,
                 downstream=downstream,
                 downstream_revision=self._track_downstream(bookmark) if downstream else None,
             )
             responses = await self._report_to_all(primary, report)
             progress.primary_fenced = any(map(self._fenced.get, primary.nodes))
+            if audited := [response.audited for response in responses if response.audited is not None]:
+                self.primary_audited = any(audited)
             newest = max(responses, key=lambda one: one.head, default=None)
             if newest is not None and newest.head >= report.index:  # otherwise its settings may be outdated
                 await self._on_reported(newest)

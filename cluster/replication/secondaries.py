@@ -95,14 +95,8 @@ class Secondaries(ReplicationStateWriter):
         await self._store(replace(replication_state, invitations=(*reserved, *valid, invitation)))
         return secret
 
-    @reevaluated
-    async def admit(
-        self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR, downstream_ids: Collection[str] = ()
-    ) -> Secondary:
-        """Consume a secondary activation token and register the secondary. Raises PermissionDenied.
-
-        downstream_ids: the cluster IDs of its own secondaries. If it is registered already, those remain known.
-        """
+    def find_invitation(self, secret: bytes, public_key: bytes, mode: Mode) -> Invitation:
+        """Check an activation token without consuming it. Raises PermissionDenied and FailedPrecondition."""
         replication_state = self._primary()
         self._check_not_drill()
         invitation = next(
@@ -118,6 +112,18 @@ class Secondaries(ReplicationStateWriter):
             raise FailedPrecondition(
                 f"the secondary token is for {invitation.mode.value} replication: enable a secondary of that mode"
             )
+        return invitation
+
+    @reevaluated
+    async def admit(
+        self, secret: bytes, public_key: bytes, site: Site, mode: Mode = Mode.DR, downstream_ids: Collection[str] = ()
+    ) -> Secondary:
+        """Consume a secondary activation token and register the secondary. Raises PermissionDenied.
+
+        downstream_ids: the cluster IDs of its own secondaries. If it is registered already, those remain known.
+        """
+        replication_state = self._primary()
+        invitation = self.find_invitation(secret, public_key, mode)
         replaced = [entry for entry in replication_state.secondaries if entry.site.cluster_id == site.cluster_id]
         former_downstream = [
             child for entry in replaced for child in entry.downstream if child.cluster_id in downstream_ids

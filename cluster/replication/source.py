@@ -92,6 +92,8 @@ class Source:
         """The latest report of each secondary."""
         self.lease_queries = LeaseQueries(state_tracker, site, runtime)
         self.sent_bytes = 0
+        self.audited: bool | None = None
+        """Whether this node has an audit device, for the reports in both directions; None if that is unknown."""
         self.is_fenced: Callable[[], bool] = lambda: False
         """Set once the fence exists, which itself reads `heard`."""
 
@@ -264,6 +266,7 @@ class Source:
         return wire.encode(
             wire.Reported(
                 stamp=now_s,
+                audited=self.audited,
                 epochs=replication_state.epochs,
                 site=self._site(),
                 head=self._head,

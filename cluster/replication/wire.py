@@ -256,6 +256,8 @@ class Report(msgspec.Struct, frozen=True):
     supported_level: int = FeatureLevel.V0_2.value
     downstream_revision: Count | None = msgspec.field(default=None, name="heirs_revision")
     lease_queries: tuple[LeaseQuery, ...] = ()
+    audited: bool | None = None
+    """Whether the sending node has an audit device; None if it cannot tell, and up to release 0.5.0."""
 
 
 class Reported(msgspec.Struct, frozen=True):
@@ -281,6 +283,8 @@ class Reported(msgspec.Struct, frozen=True):
     fenced: bool = False
     """Whether the node leads, and `stop-writes-after` makes it reject writes. Only health signals use it."""
     lease_queries: tuple[LeaseQuery, ...] = ()
+    audited: bool | None = None
+    """Whether the sending node has an audit device; None if it cannot tell, and up to release 0.5.0."""
 
 
 class Supersede(msgspec.Struct, frozen=True):

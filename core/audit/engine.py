@@ -35,7 +35,7 @@ DEVICE_FIELDS: Mapping[str, Field] = {
 
 _ENABLE_FIELDS = {
     **DEVICE_FIELDS,
-    "local": Boolean("Has no effect, because each cluster has its own audit devices. Vault mode returns it."),
+    "local": Boolean("A new performance secondary does not inherit the device. Only Vault mode returns it."),
 }
 
 

@@ -1,4 +1,4 @@
-"""The table of enabled audit devices: one record, `local/audit/devices`, which is not replicated to other clusters."""
+"""The table of enabled audit devices: one record, `local/audit/devices`. Performance secondaries have their own."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
     written: dict[str, str] | None = None
     """The options as they were given; None if an earlier release enabled the device."""
     local: bool = False
-    """Has no effect, because no device is replicated. Terraform replaces a device that reads back otherwise."""
+    """Whether a new performance secondary is not given the device."""
 
     @property
     def line_options(self) -> LineOptions:

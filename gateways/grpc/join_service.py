@@ -47,4 +47,5 @@ class JoinService:
             ca_certificate=joined["ca_certificate"].encode(),
             cluster_name=joined["cluster_name"],
             index=joined["index"],
+            settings=joined.get("settings", ""),
         )

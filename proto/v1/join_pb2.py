@@ -14,7 +14,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1choldfast/proto/v1/join.proto\x12\x0bholdfast.v1\"\x16\n\x14\x43\x61\x43\x65rtificateRequest\",\n\x15\x43\x61\x43\x65rtificateResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\x0c\"{\n\rRedeemRequest\x12\x0e\n\x06secret\x18\x01 \x01(\x0c\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x1b\n\x13\x63\x65rtificate_request\x18\x03 \x01(\x0c\x12\x17\n\x0f\x63luster_address\x18\x04 \x01(\t\x12\x13\n\x0b\x61pi_address\x18\x05 \x01(\t\"b\n\x0eRedeemResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\x0c\x12\x16\n\x0e\x63\x61_certificate\x18\x02 \x01(\x0c\x12\x14\n\x0c\x63luster_name\x18\x03 \x01(\t\x12\r\n\x05index\x18\x04 \x01(\x04\x32\xa8\x01\n\x0bJoinService\x12V\n\rCaCertificate\x12!.holdfast.v1.CaCertificateRequest\x1a\".holdfast.v1.CaCertificateResponse\x12\x41\n\x06Redeem\x12\x1a.holdfast.v1.RedeemRequest\x1a\x1b.holdfast.v1.RedeemResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1choldfast/proto/v1/join.proto\x12\x0bholdfast.v1\"\x16\n\x14\x43\x61\x43\x65rtificateRequest\",\n\x15\x43\x61\x43\x65rtificateResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\x0c\"{\n\rRedeemRequest\x12\x0e\n\x06secret\x18\x01 \x01(\x0c\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x1b\n\x13\x63\x65rtificate_request\x18\x03 \x01(\x0c\x12\x17\n\x0f\x63luster_address\x18\x04 \x01(\t\x12\x13\n\x0b\x61pi_address\x18\x05 \x01(\t\"t\n\x0eRedeemResponse\x12\x13\n\x0b\x63\x65rtificate\x18\x01 \x01(\x0c\x12\x16\n\x0e\x63\x61_certificate\x18\x02 \x01(\x0c\x12\x14\n\x0c\x63luster_name\x18\x03 \x01(\t\x12\r\n\x05index\x18\x04 \x01(\x04\x12\x10\n\x08settings\x18\x05 \x01(\t2\xa8\x01\n\x0bJoinService\x12V\n\rCaCertificate\x12!.holdfast.v1.CaCertificateRequest\x1a\".holdfast.v1.CaCertificateResponse\x12\x41\n\x06Redeem\x12\x1a.holdfast.v1.RedeemRequest\x1a\x1b.holdfast.v1.RedeemResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -29,7 +29,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_REDEEMREQUEST']._serialized_start=115
   _globals['_REDEEMREQUEST']._serialized_end=238
   _globals['_REDEEMRESPONSE']._serialized_start=240
-  _globals['_REDEEMRESPONSE']._serialized_end=338
-  _globals['_JOINSERVICE']._serialized_start=341
-  _globals['_JOINSERVICE']._serialized_end=509
+  _globals['_REDEEMRESPONSE']._serialized_end=356
+  _globals['_JOINSERVICE']._serialized_start=359
+  _globals['_JOINSERVICE']._serialized_end=527
 # @@protoc_insertion_point(module_scope)

@@ -92,6 +92,7 @@ class RedeemResponse(_message.Message):
     CA_CERTIFICATE_FIELD_NUMBER: _builtins.int
     CLUSTER_NAME_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
+    SETTINGS_FIELD_NUMBER: _builtins.int
     certificate: _builtins.bytes
     """PEM."""
     ca_certificate: _builtins.bytes
@@ -99,6 +100,8 @@ class RedeemResponse(_message.Message):
     cluster_name: _builtins.str
     index: _builtins.int
     """The log index at which the node became a member."""
+    settings: _builtins.str
+    """The cluster's settings for node.yaml, without credentials, as JSON. Releases up to 0.5.0 omit them."""
     def __init__(
         self,
         *,
@@ -106,10 +109,11 @@ class RedeemResponse(_message.Message):
         ca_certificate: _builtins.bytes = ...,
         cluster_name: _builtins.str = ...,
         index: _builtins.int = ...,
+        settings: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_certificate", b"ca_certificate", "certificate", b"certificate", "cluster_name", b"cluster_name", "index", b"index"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ca_certificate", b"ca_certificate", "certificate", b"certificate", "cluster_name", b"cluster_name", "index", b"index", "settings", b"settings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

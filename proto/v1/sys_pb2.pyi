@@ -120,6 +120,7 @@ class SealStatusResponse(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     REPLICATION_DR_MODE_FIELD_NUMBER: _builtins.int
     REPLICATION_PERFORMANCE_MODE_FIELD_NUMBER: _builtins.int
+    DIFFERING_SETTINGS_FIELD_NUMBER: _builtins.int
     type: _builtins.str
     """"shamir"."""
     initialized: _builtins.bool
@@ -167,6 +168,10 @@ class SealStatusResponse(_message.Message):
     def foreign_peers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The peers that this node rejects, because they hold the data of a separately founded cluster."""
 
+    @_builtins.property
+    def differing_settings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The cluster settings in which members differ. ServiceStatus also names the members."""
+
     def __init__(
         self,
         *,
@@ -195,10 +200,11 @@ class SealStatusResponse(_message.Message):
         reason: _builtins.str = ...,
         replication_dr_mode: _builtins.str = ...,
         replication_performance_mode: _builtins.str = ...,
+        differing_settings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "last_seal_time", b"last_seal_time", "ready", b"ready"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "drill", b"drill", "foreign_peers", b"foreign_peers", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_ready", b"_ready", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "differing_settings", b"differing_settings", "drill", b"drill", "foreign_peers", b"foreign_peers", "import_state", b"import_state", "initialized", b"initialized", "last_seal_reason", b"last_seal_reason", "last_seal_time", b"last_seal_time", "leader_id", b"leader_id", "next_step", b"next_step", "node_id", b"node_id", "nonce", b"nonce", "progress", b"progress", "quorum_contact_age_ms", b"quorum_contact_age_ms", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "role", b"role", "seal_providers", b"seal_providers", "sealed", b"sealed", "shares", b"shares", "threshold", b"threshold", "type", b"type", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__ready: _TypeAlias = _typing.Literal["ready"]  # noqa: Y015
     _WhichOneofArgType__ready: _TypeAlias = _typing.Literal["_ready", b"_ready"]  # noqa: Y015
@@ -455,6 +461,7 @@ class ServiceStatusResponse(_message.Message):
     REPLICATION_DR_MODE_FIELD_NUMBER: _builtins.int
     REPLICATION_PERFORMANCE_MODE_FIELD_NUMBER: _builtins.int
     VAULT_MODE_FIELD_NUMBER: _builtins.int
+    DIFFERING_SETTINGS_FIELD_NUMBER: _builtins.int
     node_id: _builtins.str
     ready: _builtins.bool
     """Whether the node does what its role requires."""
@@ -470,6 +477,10 @@ class ServiceStatusResponse(_message.Message):
     """The cluster's replication roles: "primary", "secondary" or "disabled"."""
     replication_performance_mode: _builtins.str
     vault_mode: _builtins.bool
+    @_builtins.property
+    def differing_settings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Each cluster setting that differs from this node's, with the member."""
+
     def __init__(
         self,
         *,
@@ -483,10 +494,11 @@ class ServiceStatusResponse(_message.Message):
         replication_dr_mode: _builtins.str = ...,
         replication_performance_mode: _builtins.str = ...,
         vault_mode: _builtins.bool = ...,
+        differing_settings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "failure_tolerance", b"failure_tolerance", "serves_writes", b"serves_writes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "failure_tolerance", b"failure_tolerance", "next_step", b"next_step", "node_id", b"node_id", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "serves_reads", b"serves_reads", "serves_writes", b"serves_writes", "vault_mode", b"vault_mode"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance", "_serves_writes", b"_serves_writes", "differing_settings", b"differing_settings", "failure_tolerance", b"failure_tolerance", "next_step", b"next_step", "node_id", b"node_id", "ready", b"ready", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "serves_reads", b"serves_reads", "serves_writes", b"serves_writes", "vault_mode", b"vault_mode"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__failure_tolerance: _TypeAlias = _typing.Literal["failure_tolerance"]  # noqa: Y015
     _WhichOneofArgType__failure_tolerance: _TypeAlias = _typing.Literal["_failure_tolerance", b"_failure_tolerance"]  # noqa: Y015

@@ -8,6 +8,7 @@ from typing import Any
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.diagnose.node_status import NodeStatus
 from holdfast.server.service.reasons import EXPLANATIONS, Reason
+from holdfast.server.settings.scopes import REPLICATED_AUDIT
 
 CLOCK_S_WARN = 1.0
 LAG_MS_WARN = 60_000
@@ -69,6 +70,18 @@ def check_service(context: Context) -> Iterator[Finding]:
             yield passed(check, detail)
         else:
             yield (warned if response.ready or node_id not in own else failed)(check, detail, explanation.remedy)
+
+
+def check_settings(context: Context) -> Iterator[Finding]:
+    """Warn of each cluster setting in which the running node and another member differ."""
+    for name in context.own_status.differing_settings if context.running else ():
+        if name == REPLICATED_AUDIT:
+            detail = "the primary is audited, but a secondary has no audit device"
+            remedy = "enable or declare one there; `holdfast status` with a token names the secondary"
+        else:
+            detail = f"{name} is not the same on all members"
+            remedy = "correct node.yaml and restart that node; `holdfast status` with a token names the members"
+        yield warned(f"settings.{name}", detail, remedy)
 
 
 def check_clocks(context: Context) -> Iterator[Finding]:

@@ -48,6 +48,7 @@ class NodeStatus:
     foreign_peers: tuple[str, ...] = ()
     ready: bool = False
     reason: str = ""
+    differing_settings: tuple[str, ...] = ()
     members: Mapping[str, bool] = field(default_factory=dict)
     failed_checks: tuple[FailedCheck, ...] = ()
 
@@ -92,6 +93,7 @@ def ask(
         drill=seal.drill,
         ready=seal.ready,
         reason=seal.reason,
+        differing_settings=tuple(seal.differing_settings),
         members={peer["node_id"]: peer["connected"] for peer in details.get("peers", ())},
         failed_checks=msgspec.convert(details.get("failed_checks", ()), tuple[FailedCheck, ...]),
         foreign_peers=tuple(seal.foreign_peers),

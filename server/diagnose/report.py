@@ -20,6 +20,7 @@ from holdfast.server.diagnose.cluster import (
     check_replication,
     check_seals,
     check_service,
+    check_settings,
 )
 from holdfast.server.diagnose.data_folder import check_data_folder
 from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
@@ -37,6 +38,7 @@ CHECKS: tuple[Check, ...] = (
     check_running_node,
     check_seals,
     check_service,
+    check_settings,
     check_clocks,
     check_replication,
     check_import,

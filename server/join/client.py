@@ -41,6 +41,7 @@ from holdfast.server.config_file import parse
 from holdfast.server.join import join_token
 from holdfast.server.join.join_token import TLS_REQUIRED, JoinToken
 from holdfast.server.pki import new_key, write_new
+from holdfast.server.settings.copies import apply_settings
 
 CONNECT_S, CALL_S = 5.0, 30.0
 
@@ -92,7 +93,7 @@ def join(token: JoinToken, wanted: JoinSettings, *, say: Callable[[str], None]) 
     for path in (*wanted.files.values(), wanted.data_dir / "journal"):
         if path.exists():
             raise AlreadyExists(f"{path} exists: use an empty folder, or move the files of the earlier node away")
-    parse(_configuration(wanted, "holdfast"), wanted.config_file)
+    parse(yaml.safe_dump(_node_settings(wanted, "holdfast")), wanted.config_file)
     wanted.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     key = new_key()
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
@@ -104,7 +105,13 @@ def join(token: JoinToken, wanted: JoinSettings, *, say: Callable[[str], None]) 
         raise
     write_new(wanted.files["certificate"], response.certificate, mode=0o644)
     write_new(wanted.files["ca"], response.ca_certificate, mode=0o644)
-    write_new(wanted.config_file, _configuration(wanted, response.cluster_name).encode(), mode=0o640)
+    document = _node_settings(wanted, response.cluster_name)
+    needs = apply_settings(response.settings, document)
+    notice = ["Before you start this node:", *(f"- {need}" for need in needs)] if needs else []
+    comment = "".join(f"# {line}\n" for line in "\n".join(notice).splitlines())
+    write_new(wanted.config_file, (comment + yaml.safe_dump(document, sort_keys=False)).encode(), mode=0o640)
+    for line in notice:
+        say(line)
     return response.index
 
 
@@ -226,8 +233,8 @@ def _meaning(address: str, failure: Any) -> HoldfastError:
     return Unavailable(f"the call to {address} failed ({failure.code().name})")
 
 
-def _configuration(wanted: JoinSettings, cluster_name: str) -> str:
-    """Return the text of node.yaml. Certificate paths are relative to its folder."""
+def _node_settings(wanted: JoinSettings, cluster_name: str) -> dict[str, Any]:
+    """Return the node's own part of node.yaml. Certificate paths are relative to its folder."""
 
     def bind(address: str) -> str:
         host, port = parse_address(address)
@@ -249,4 +256,4 @@ def _configuration(wanted: JoinSettings, cluster_name: str) -> str:
     }
     if wanted.metrics_bind:
         document["metrics"] = {"bind": wanted.metrics_bind}
-    return yaml.safe_dump(document, sort_keys=False)
+    return document

@@ -58,7 +58,8 @@ def join(
     """Join this machine to a running cluster with a join token.
 
     The node's private key is generated locally and never leaves this machine. The cluster signs the node's certificate
-    and adds it as a member. Start the node afterwards.
+    and adds it as a member. node.yaml gets the cluster's settings without credentials, and the command lists what
+    you must supply before you start the node.
 
     \b
     Example:

@@ -17,8 +17,10 @@ from holdfast.cluster.replication.records import Epoch, Mode, ReplicationState, 
 from holdfast.cluster.seal.key_transfer import KeyRequest
 from holdfast.common import http
 from holdfast.common.tls import client_context
+from holdfast.core.audit.table import Device
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied, Unavailable
 from holdfast.server.config import NodeConfig, client_listeners
+from holdfast.server.replication.inheritance import Profile
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.feature_level import FeatureLevel
@@ -52,6 +54,9 @@ class ActivationRequest(Redacted, frozen=True):
     """If not empty, the primary must have one of these epochs, or else leave the token unused."""
     downstream_ids: tuple[str, ...] = ()
     """The cluster IDs of the secondary's own secondaries."""
+    wants_devices: bool = False
+    """If the primary has audit devices to inherit, it returns only those, and leaves the token unused. Releases up to
+    0.5.0 ignore this."""
 
 
 class ActivationResponse(msgspec.Struct, frozen=True):
@@ -74,6 +79,9 @@ class ActivationResponse(msgspec.Struct, frozen=True):
     timeline: Timeline = ()
     siblings: tuple[Secondary, ...] = ()
     """The primary's other secondaries, in case the new one is promoted before its first report."""
+    profile: Profile | None = None
+    devices: dict[str, Device] = {}
+    """If not empty, the response has no keys, and the secondary repeats its request without `wants_devices`."""
 
     def __repr__(self) -> str:
         return f"<ActivationResponse to {self.secondary_id}>"

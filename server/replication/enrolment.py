@@ -28,6 +28,7 @@ from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Inva
 from holdfast.server.config import parse_address
 from holdfast.server.replication import activation, secondary_token
 from holdfast.server.replication.activation import ActivationRequest, ActivationResponse
+from holdfast.server.replication.inheritance import Inheritance
 from holdfast.server.replication.secondary_token import SecondaryToken
 from holdfast.storage.keyring import KEY_BYTES, split_link
 from holdfast.storage.transaction import Transaction
@@ -55,8 +56,10 @@ class Enrolment:
         seal: SealManager,
         api_authority: Callable[[], str],
         check_members: Callable[[], Awaitable[int]],
+        inheritance: Inheritance,
         runtime: Runtime,
     ) -> None:
+        self._inheritance = inheritance
         self._replication = replication
         self._raft = raft
         self._consensus = consensus
@@ -82,9 +85,9 @@ class Enrolment:
             SecondaryToken(site.cluster_id, site.name, addresses, self._api_authority(), secret)
         )
 
-    async def admit(self, request: str) -> tuple[Secondary, str]:
+    async def admit(self, request: str) -> tuple[Secondary | None, str]:
         """Redeem a new secondary's token. Return the secondary and the response, which contains the root key encrypted
-        to the secondary's public key.
+        to the secondary's public key. If it must first test audit devices, return None and a response with those.
         """
         activation_request = activation.unpack(request)
         certificates(activation_request.site.authority.encode())  # an invalid CA would break the whole trust bundle
@@ -92,6 +95,13 @@ class Enrolment:
         _ = self._seal.barrier  # raises Sealed before the token is consumed
         if (current := self._replication.state_tracker.current) is not None:
             _check_related(current.epochs, activation_request.required_epochs, activation_request.site.name)
+        invitation = self._replication.transitions.find_invitation(
+            activation_request.secret, activation_request.key.public_key, activation_request.mode
+        )
+        if activation_request.wants_devices and (devices := await self._inheritance.offer_devices()):
+            offer = ActivationResponse(b"", b"", (), self._replication.site(), invitation.id, devices=devices)
+            return None, activation.pack(offer)
+        profile = await self._inheritance.read_profile()
         admit = self._replication.transitions.admit
         secondary = await admit(
             activation_request.secret,
@@ -126,6 +136,7 @@ class Enrolment:
             exported,
             timelines.own(self._raft.state),
             replication_state.siblings_of(secondary.id),
+            profile,
         )
         return secondary, activation.pack(response)
 
@@ -150,12 +161,14 @@ class Enrolment:
         *,
         required_epochs: tuple[str, ...] = (),
         check_data: Callable[[], Awaitable[None]] | None = None,
-    ) -> ReplicationState:
-        """Redeem the token, adopt the primary's keys and become its secondary.
+        inherits_devices: bool = False,
+    ) -> tuple[ReplicationState, tuple[str, ...]]:
+        """Redeem the token, adopt the primary's keys and become its secondary. Return the new state and the warnings.
 
         address: overrides the token's API addresses.
         required_epochs: if not empty, raise FailedPrecondition unless the primary has one of these epochs.
         check_data: raises if this cluster's data may not be replaced (see `Transitions.follow`).
+        inherits_devices: first test and enable the primary's audit devices.
         """
         if address.strip():
             token = msgspec.structs.replace(token, addresses=(_api_address(address),))
@@ -172,13 +185,21 @@ class Enrolment:
         current = self._replication.state_tracker.current
         downstream = () if current is None else tuple(entry.site.cluster_id for entry in current.secondaries)
         request = ActivationRequest(
-            token.secret, pending.request, site, mode, supported_level, required_epochs, downstream
+            token.secret, pending.request, site, mode, supported_level, required_epochs, downstream, inherits_devices
         )
 
         def report_problem(problem: str) -> None:
             _log.warning("primary_not_reached", message=problem)
 
-        response = await asyncio.to_thread(activation.activate, token, request, report_problem=report_problem)
+        async def send(message: ActivationRequest) -> ActivationResponse:
+            return await asyncio.to_thread(activation.activate, token, message, report_problem=report_problem)
+
+        warnings: tuple[str, ...] = ()
+        response = await send(request)
+        if response.devices:
+            warnings = await self._inheritance.adopt_devices(response.devices)
+            response = await send(msgspec.structs.replace(request, wants_devices=False))
+        warnings += await self._inheritance.compare(response.profile, mode)
         shared_key = pending.open(response.root_key, sender=token.cluster_id)
         adopt_keys = partial(
             key_adoption_batch,
@@ -212,7 +233,7 @@ class Enrolment:
                 f" {response.secondary_id!r} at the primary and generate a new token"
             ) from None
         await self._seal.refresh()
-        return replication_state
+        return replication_state, warnings
 
 
 def _check_related(history: Sequence[Epoch], required_epochs: Sequence[str], secondary_name: str) -> None:

@@ -31,10 +31,12 @@ from holdfast.server.member_version import query_supported_level, serve_supporte
 from holdfast.server.replication.activation import read_api_authority
 from holdfast.server.replication.connections import route_writes
 from holdfast.server.replication.filters import PathFilters
+from holdfast.server.replication.inheritance import Inheritance
 from holdfast.server.replication.metrics import ReplicationCollector
 from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.replication.readiness import Readiness
 from holdfast.server.replication.recovery_log import RecoveryLog
+from holdfast.server.settings.scopes import compute_digests
 from holdfast.server.sys.recovery import RecoveryPaths
 from holdfast.server.sys.replication import ReplicationPaths
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
@@ -213,6 +215,12 @@ class NodeReplication(Replication):
             api_authority=lambda: self._api_authority,
             event=event,
             check_members=self.check_members,
+            inheritance=Inheritance(
+                digests=compute_digests(self._config),
+                devices=auditing.devices,
+                consensus=self._proposing,
+                barrier=lambda: seal.barrier,
+            ),
             runtime=self._runtime,
         )
         return [*paths.mounts(), *recovery.mounts()]

@@ -71,6 +71,7 @@ class Redemption:
     """Serves `sys/join/redeem`, where a new node exchanges a join token for its certificate and membership.
 
     serve_unauthenticated: sends core a request that has no token.
+    settings: the result of `export_settings`.
     """
 
     def __init__(
@@ -78,8 +79,10 @@ class Redemption:
         consensus: Consensus,
         serve_unauthenticated: Callable[[Request], Awaitable[Response]],
         *,
+        settings: str,
         runtime: Runtime,
     ) -> None:
+        self._settings = settings
         self._consensus = consensus
         self._serve_open = serve_unauthenticated
         self._attempts = Attempts(runtime.monotonic)
@@ -123,7 +126,7 @@ class Redemption:
         data = (await self._serve_open(request)).data or {}
         names = ("node_id", "cluster_address", "api_address")
         member = Member(voter=data["voter"], **{name: ctx.data[name] for name in names})
-        return Response(data={**data, "index": await self._add(member, ctx.timeout_s)})
+        return Response(data={**data, "settings": self._settings, "index": await self._add(member, ctx.timeout_s)})
 
     async def _add(self, member: Member, timeout_s: float) -> int:
         """Add the member, retrying while another membership change is in progress."""

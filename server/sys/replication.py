@@ -39,6 +39,7 @@ from holdfast.server.replication.enrolment import Enrolment
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.following import Follower
 from holdfast.server.replication.gaps import find_gaps
+from holdfast.server.replication.inheritance import Inheritance
 from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.replication.promotion import Promoter
 from holdfast.server.replication.readiness import Readiness
@@ -90,6 +91,9 @@ _ENABLE = _PRIMARY | {
     ),
     **SKIP,
 }
+_ENABLE_PERFORMANCE = _ENABLE | {
+    "skip_audit_devices": Boolean("Do not inherit the primary's audit devices.", default=False)
+}
 _CONFIRM = {
     "no_secondary_promoted": Boolean(
         "Confirms that no secondary was or will be promoted. Required with an operation token while"
@@ -139,6 +143,7 @@ class ReplicationPaths:
         api_authority: Callable[[], str],
         event: Callable[..., None],
         check_members: Callable[[], Awaitable[int]],
+        inheritance: Inheritance,
         runtime: Runtime,
     ) -> None:
         self._replication = replication
@@ -156,6 +161,7 @@ class ReplicationPaths:
             seal=seal,
             api_authority=api_authority,
             check_members=check_members,
+            inheritance=inheritance,
             runtime=runtime,
         )
         self._follower = Follower(replication, self._enrolment, safety_copies, lambda: seal.barrier)
@@ -227,7 +233,11 @@ class ReplicationPaths:
                 ),
                 PathSpec(
                     f"{mode}/secondary/enable",
-                    change(self._follow, "Enable replication as a secondary.", _ENABLE),
+                    change(
+                        self._follow,
+                        "Enable replication as a secondary.",
+                        _ENABLE if mode == "dr" else _ENABLE_PERFORMANCE,
+                    ),
                     "Activates this cluster as a secondary. The primary's data replaces its own.",
                     sudo=True,
                 ),
@@ -428,7 +438,8 @@ class ReplicationPaths:
             failed = False
         finally:
             self._attempts.end(host, failed=failed)
-        self._event("secondary_activated", secondary=secondary.id, cluster_id=secondary.site.cluster_id)
+        if secondary is not None:
+            self._event("secondary_activated", secondary=secondary.id, cluster_id=secondary.site.cluster_id)
         return Response(data={"answer": response})
 
     # Secondary
@@ -444,15 +455,20 @@ class ReplicationPaths:
             raise FailedPrecondition(
                 "replication is already enabled on this cluster: disable it first, or use update-primary"
             )
-        return await self._take(ctx, token, _mode(ctx))
+        mode = _mode(ctx)
+        inherits_devices = mode is Mode.PERFORMANCE and not ctx.data["skip_audit_devices"]
+        return await self._take(ctx, token, mode, inherits_devices=inherits_devices)
 
-    async def _take(self, ctx: ActionContext, token: SecondaryToken, mode: Mode) -> Response:
+    async def _take(
+        self, ctx: ActionContext, token: SecondaryToken, mode: Mode, *, inherits_devices: bool = False
+    ) -> Response:
         replication_state, warnings = await self._follower.follow(
             token,
             mode,
             address=ctx.data["primary_api_addr"],
             confirm=ctx.data["confirm"],
             skip_safety_copy=ctx.data["skip_safety_copy"],
+            inherits_devices=inherits_devices,
         )
         return msgspec.structs.replace(self._changed("following", replication_state, mode), warnings=warnings)
 

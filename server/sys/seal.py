@@ -153,6 +153,7 @@ class SealPaths:
     on_quorum_return: the value of `seal.on_quorum_return`.
     settle: waits briefly until the health of a node that was just unsealed is known.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
+    differing_settings: returns the cluster settings in which members differ.
     import_state: returns the cluster's import state; "" while it cannot be read.
     in_drill: returns whether the cluster is in a drill.
     found_cluster: called before initializing a node that has no cluster.
@@ -173,6 +174,7 @@ class SealPaths:
         health: Callable[[], HealthReport],
         settle: Callable[[], Awaitable[None]],
         reminder: Callable[[], str],
+        differing_settings: Callable[[], list[str]] = list,
         import_state: Callable[[], str] = lambda: "",
         in_drill: Callable[[], bool] = lambda: False,
         found_cluster: Callable[[], Awaitable[None]] | None = None,
@@ -191,6 +193,7 @@ class SealPaths:
         self._health = health
         self._settle = settle
         self._reminder = reminder
+        self._differing_settings = differing_settings
         self._import_state = import_state
         self._in_drill = in_drill
         self._found_cluster = found_cluster
@@ -366,6 +369,7 @@ class SealPaths:
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
+            **({"differing_settings": differing} if (differing := self._differing_settings()) else {}),
             **({"failed_checks": msgspec.to_builtins(list(failures))} if failures else {}),
         }
 

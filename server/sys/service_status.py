@@ -48,12 +48,14 @@ class ServiceStatusPaths:
         health: Callable[[], HealthReport],
         members: MemberHealth,
         is_vault_mode: Callable[[], Awaitable[bool]],
+        differing_settings: Callable[[], list[str]] = list,
         calls: PeerCalls,
         runtime: Runtime,
     ) -> None:
         self._health = health
         self._members = members
         self._is_vault_mode = is_vault_mode
+        self._differing_settings = differing_settings
         self._calls = calls
         serve_member(calls, _CALL, self._reply, runtime.on_fatal)
 
@@ -79,6 +81,7 @@ class ServiceStatusPaths:
                 "replication_dr_mode": report.dr_mode,
                 "replication_performance_mode": report.performance_mode,
                 "vault_mode": await self._is_vault_mode(),
+                **({"differing_settings": differing} if (differing := self._differing_settings()) else {}),
             }
         )
 

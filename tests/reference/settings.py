@@ -8,6 +8,7 @@ import yaml
 from msgspec import inspect as types
 
 from holdfast.server.config import NodeConfig
+from holdfast.server.settings.scopes import CLUSTER_SETTINGS, NODE_SETTINGS
 from reference.markdown import literal, page, table
 
 DESCRIPTIONS = Path(__file__).with_suffix(".yaml")
@@ -15,7 +16,10 @@ DESCRIPTIONS = Path(__file__).with_suffix(".yaml")
 INTRODUCTION = """\
 [Configuration](../operations/configure.md) has a complete example. Unknown and duplicate keys are errors. Relative
 paths start at the directory of node.yaml. A duration is a number of seconds or a string such as `1h30m`. A required key
-inside an optional section is required only if the section is present."""
+inside an optional section is required only if the section is present.
+
+A setting with the scope `node` may differ between members. Members [compare](../operations/members.md#cluster-settings)
+those with the scope `cluster`. For `all clusters`, the activation of a secondary compares them too."""
 
 SCALARS = {types.StrType: "string", types.IntType: "integer", types.FloatType: "number", types.BoolType: "boolean"}
 
@@ -26,8 +30,24 @@ def pages() -> dict[str, str]:
     settings = list(_settings("", types.type_info(NodeConfig)))
     if mismatched := {key for key, _, _ in settings} ^ set(descriptions):
         raise ValueError(f"add or remove the descriptions of these keys in {DESCRIPTIONS}: {sorted(mismatched)}")
-    rows = ([f"`{key}`", type_name, default, descriptions[key]] for key, type_name, default in settings)
-    return {"node-yaml.md": page("node.yaml", INTRODUCTION, table(["key", "type", "default", "description"], rows))}
+    rows = (
+        [f"`{key}`", type_name, default, *scopes_of(key), descriptions[key]] for key, type_name, default in settings
+    )
+    return {
+        "node-yaml.md": page("node.yaml", INTRODUCTION, table(["key", "type", "default", "scope", "description"], rows))
+    }
+
+
+def list_keys() -> list[str]:
+    """Return every key of node.yaml."""
+    return [key for key, _, _ in _settings("", types.type_info(NodeConfig))]
+
+
+def scopes_of(key: str) -> list[str]:
+    """Return the scopes that are declared for a key or its sections."""
+    scopes = [(name, "all clusters" if one.across_clusters else "cluster") for name, one in CLUSTER_SETTINGS.items()]
+    scopes += [(name, "node") for name in NODE_SETTINGS]
+    return [scope for name, scope in scopes if f"{key}.".startswith((f"{name}.", f"{name}[]"))]
 
 
 def _settings(prefix: str, kind: types.Type) -> Iterator[tuple[str, str, str]]:

@@ -66,7 +66,7 @@ cluster.advertise: The `host:port` that other nodes connect to. Defaults to `clu
 cluster.initial_members[].node_id: The ID of a founding node. The list is the same on all founding nodes, never changes, and is empty on a node that joins later.
 cluster.initial_members[].cluster_address: The `cluster.advertise` address of that founding node.
 cluster.initial_members[].api_address: The `api.advertise` address of that founding node.
-cluster_name: The name of the cluster; the same on all nodes.
+cluster_name: The name of the cluster.
 metrics.bind: The `host:port` of `/metrics` and `/healthz`, served over HTTPS with the client port's certificate.
 telemetry.vault_aliases: Whether the Prometheus format repeats metrics under [Vault's names](../operations/monitoring.md#vaults-metric-names).
 telemetry.usage_interval: How often the leader updates the [usage gauges](../operations/monitoring.md#usage-gauges); 0 disables them.
@@ -139,7 +139,7 @@ hsm.module: The path of the PKCS#11 library for [HSM keys](../operations/hsm.md)
 hsm.pin: The PIN itself (insecure).
 hsm.pin_file: A file whose first line is the PIN. Set either this or `hsm.pin_env`.
 hsm.pin_env: The name of an environment variable that holds the PIN.
-hsm.token: The label of the PKCS#11 token; the same on all nodes.
+hsm.token: The label of the PKCS#11 token.
 azure.secrets: The KV mount that holds the secrets of the [Azure Key Vault API](azure-key-vault.md).
 azure.keys: The transit mount that holds Azure keys.
 azure.certificates: The PKI mount that holds Azure certificates.
@@ -148,9 +148,9 @@ azure.jwt: The JWT mount that verifies Azure client assertions.
 azure.domain: A DNS domain whose subdomains select namespaces. Other host names select the root namespace.
 aws.secrets: The KV mount that holds the secrets of the [AWS Secrets Manager API](aws-secrets-manager.md).
 aws.keys: The transit mount whose keys `KmsKeyId` names.
-aws.key_aliases: "The transit key of each [KMS alias](aws-secrets-manager.md#encryption-keys), such as `alias/prod/db: prod-db`; the same in all clusters."
-aws.region: The region in ARNs; the same on all nodes.
-aws.account: The account ID in ARNs, as a quoted string of 12 digits; the same on all nodes.
+aws.key_aliases: "The transit key of each [KMS alias](aws-secrets-manager.md#encryption-keys), such as `alias/prod/db: prod-db`."
+aws.region: The region in ARNs.
+aws.account: The account ID in ARNs, as a quoted string of 12 digits.
 aws.replicas_only: Whether a secondary serves AWS clients only the secrets that are [replicated to its region](aws-secrets-manager.md#regions).
 audit.devices[].type: "The type of a [declared audit device](../operations/audit.md#declare-devices-in-nodeyaml): `file`, `syslog`, `socket` or `http`."
 audit.devices[].path: The device's path. Defaults to its type.

@@ -158,10 +158,20 @@ def stop_writes_after(app: App, duration: str, dr_operation_token: str, no_secon
 @_performance
 @_confirm
 @skip_option
+@click.option(
+    "--skip-audit-devices", is_flag=True, help="With -performance, do not inherit the primary's audit devices."
+)
 @_no_wait
 @pass_app
 def enable_secondary(
-    app: App, secondary_token: str | None, *, performance: bool, confirm: str, skip_safety_copy: bool, no_wait: bool
+    app: App,
+    secondary_token: str | None,
+    *,
+    performance: bool,
+    confirm: str,
+    skip_safety_copy: bool,
+    skip_audit_devices: bool,
+    no_wait: bool,
 ) -> None:
     """Enable this cluster as a replication secondary.
 
@@ -175,8 +185,12 @@ def enable_secondary(
       holdfast operator replication enable-secondary - < token.txt
       holdfast operator replication enable-secondary -confirm=paris -
     """
+    if skip_audit_devices and not performance:
+        raise click.UsageError(
+            "-skip-audit-devices needs -performance: a DR secondary always has its primary's devices."
+        )
     parameters = {"token": _secondary_token(secondary_token)}
-    parameters |= _given(confirm=confirm, skip_safety_copy=skip_safety_copy)
+    parameters |= _given(confirm=confirm, skip_safety_copy=skip_safety_copy, skip_audit_devices=skip_audit_devices)
     _follow(app, "secondary/enable", parameters, performance=performance, wait=not no_wait)
 
 

@@ -157,6 +157,7 @@ class Cluster:
     members: the nodes of the cluster. If there are several, each is an instance of this class.
     engines: the plugins that the node loads. With fewer, it starts faster.
     probes_readiness: whether the readiness probes run. Otherwise they count as passed, to save CPU time.
+    settings: further fields of the node's configuration, for its next start.
     node: None while the cluster is down.
     shares: the unseal keys that may be in force, newest first.
     """
@@ -168,6 +169,7 @@ class Cluster:
         self.members: tuple[str, ...] = (name,)
         self.engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: database})))
         self.probes_readiness = False
+        self.settings: dict[str, Any] = {}
         self.network = network
         self.database = database
         self.folder = folder / name
@@ -220,6 +222,7 @@ class Cluster:
             api=ApiConfig(bind=address, advertise=address, tls=tls),
             cluster=ClusterConfig(bind=address, advertise=address, tls=tls, initial_members=members),
             seal=SealSettings(seal_on_quorum_loss=False),
+            **self.settings,
         )
         clock, rng = asyncio.get_running_loop().time, random.Random(self._rng.random())
         runtime = Runtime(clock, lambda: _UNIX_TIME_S + clock(), rng.randbytes, rng)

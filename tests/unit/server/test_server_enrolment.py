@@ -12,9 +12,11 @@ from support.clusters.keyed import KeyedCluster
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
+from holdfast.core.audit.devices import AuditDevices
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.server.replication import activation, enrolment, secondary_token
 from holdfast.server.replication.activation import ActivationResponse
+from holdfast.server.replication.inheritance import Inheritance
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -30,6 +32,12 @@ async def enrolment_of(cluster: KeyedCluster) -> enrolment.Enrolment:
         seal=cluster.seal,
         api_authority=lambda: "unused",
         check_members=check_members,
+        inheritance=Inheritance(
+            digests={},
+            devices=AuditDevices({}, node_id="a", runtime=cluster.runtime("a")),
+            consensus=cluster.raft,
+            barrier=lambda: cluster.seal.barrier,
+        ),
         runtime=cluster.runtime("a"),
     )
 
