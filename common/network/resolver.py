@@ -9,11 +9,10 @@ import math
 import os
 import socket
 import threading
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple
 
+from holdfast.common.clock import elapsed_s
 from holdfast.common.network import address_file
 from holdfast.common.network.address_file import is_numeric
 from holdfast.common.network.errors import LookupFailed, LookupTimedOut
@@ -55,8 +54,8 @@ class _Known(NamedTuple):
 class Resolver:
     """Looks each name up in a thread of its own, so that a slow lookup delays no other name and no shutdown."""
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
-        self._clock = clock
+    def __init__(self) -> None:
+        self._clock = elapsed_s
         self.reset()
 
     def reset(self) -> None:

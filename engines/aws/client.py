@@ -387,10 +387,13 @@ def _send(client: Any, operation: str, **arguments: Any) -> Any:
         raise NothingDone(
             FailedPrecondition("no AWS credentials are configured: write access_key and secret_key to config/root")
         ) from None
-    except (exceptions.EndpointConnectionError, exceptions.ConnectTimeoutError, exceptions.ProxyConnectionError):
-        raise NothingDone(
-            Unreachable("AWS cannot be reached: check the node's network and the endpoints in config/root")
-        ) from None
+    except (
+        exceptions.EndpointConnectionError,
+        exceptions.ConnectTimeoutError,
+        exceptions.ProxyConnectionError,
+    ) as error:
+        advice = "check the node's network and the endpoints in config/root"
+        raise NothingDone(Unreachable(f"AWS cannot be reached ({describe_failure(error)}): {advice}")) from None
     except exceptions.BotoCoreError as error:
         raise transport_error(error, f"AWS did not respond ({describe_failure(error)}): retry") from None
 

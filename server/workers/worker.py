@@ -20,6 +20,7 @@ from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.network.libraries import route_urllib3
 from holdfast.core.assembly import Settings
 from holdfast.core.outbound.resources import resources
 from holdfast.core.watch import Watches
@@ -84,6 +85,7 @@ async def run(descriptor: int) -> NoReturn:
     config = assignment.config
     harden(inspectable=config.chaos.throwaway)
     configure(config.log, node_id=config.node_id)
+    route_urllib3()
     loop.set_exception_handler(_log_exception)
     try:
         lock_memory(config.memory_lock)

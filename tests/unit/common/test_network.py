@@ -3,6 +3,7 @@
 import socket
 import ssl
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -10,9 +11,11 @@ from types import SimpleNamespace
 
 import pytest
 from support.names import NAME, NameServer, silent_address
+from support.stub_http_server import stub_http_server
 from urllib3.connection import HTTPConnection
 
 from holdfast.audit_devices.common.transports import Datagrams, Streams
+from holdfast.auth.common import http_client
 from holdfast.common import http
 from holdfast.common.network import connect, resolver
 from holdfast.common.network.errors import LookupFailed
@@ -146,6 +149,12 @@ def test_error_names_the_step(names: NameServer, port: int, addresses: list[str]
     names.addresses = addresses
     with silent_address("127.0.0.2", port), pytest.raises(http.HttpError, match=step):
         http.Connection(f"http://{NAME}:{port}").connect(0.05)
+
+
+def test_login_waits_longer_for_a_response_than_for_a_connection(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http_client, "TIMEOUT_S", 0.5)
+    with stub_http_server(lambda _: time.sleep(0.6) or (200, b"ok")) as url:
+        assert http_client.fetch("the server", url) == b"ok"
 
 
 def test_pool_replaces_an_old_connection_only_while_its_name_resolves(

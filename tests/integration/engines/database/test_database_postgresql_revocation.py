@@ -15,8 +15,11 @@ from support.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
 from support.postgres import CREATION, Postgres, postgres
 
+from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database import DatabaseEngine, postgresql
 from holdfast.engines.database.drivers import Connections
+from holdfast.engines.database.postgresql_connections import ConnectionPool
+from holdfast.engines.database.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 CHANGE_OWN_PASSWORD = "BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'own'"
@@ -97,6 +100,23 @@ async def test_a_prepared_transaction_in_another_database_does_not_block_revocat
     assert not server.users()
     with server.connect(database="other") as session:
         session.execute("COMMIT PREPARED 'harmless'")
+
+
+async def test_revocation_statements_get_more_time_than_a_side_effect(server: Postgres) -> None:
+    rig = await started(server)
+    check = "DO $$ BEGIN ASSERT current_setting('statement_timeout')::interval > '16s'; END $$;"
+    lease_id, _ = await issue(rig, revocation_statements=check + 'DROP OWNED BY "{{name}}"; DROP ROLE "{{name}}"')
+    await revoke(rig, lease_id)
+    assert not server.users()
+
+
+async def test_a_connection_is_not_reused_after_its_lifetime(server: Postgres) -> None:
+    pool = ConnectionPool()
+    target = Config(**server.config, max_connection_lifetime="1ns").target
+    async with pool.connection(target, Deadline(60)) as first:
+        pass
+    async with pool.connection(target, Deadline(60)) as second:
+        assert second is not first
 
 
 async def test_another_users_lock_delays_only_the_cleanup(server: Postgres) -> None:

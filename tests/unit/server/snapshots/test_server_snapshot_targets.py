@@ -132,7 +132,7 @@ def test_store_failure_is_reported_without_credentials(s3: str, caplog: pytest.L
     with pytest.raises(Unavailable, match="no bucket no-such-bucket"):
         missing.store(Path(__file__), "holdfast-8a7f0011-20261124T120000Z-1.hfsnap", bytes(32))
     gone = S3Target("b", "", S3Settings(endpoint="http://127.0.0.1:1", region="us-east-1", path_style=True))
-    with pytest.raises(Unavailable, match="EndpointConnectionError") as told:
+    with pytest.raises(Unavailable, match="Connection refused") as told:
         gone.stored(CLUSTER)
     for text in (told.value.message, caplog.text):
         assert "test-id" not in text
