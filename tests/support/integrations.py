@@ -27,6 +27,9 @@ from holdfast.proto.errors import Unavailable
 TIMEOUT_S = 18
 """Longer than a side effect and an HTTP call may take, so that their own timeouts are tested."""
 
+SELF_CONTAINED = {"auth/approle", "auth/userpass", "secret/ssh", "secret/totp", "secret/transform", "secret/transit"}
+"""The plugins that call no other server."""
+
 _KEY = rsa.generate_private_key(65537, 2048)
 _ACCOUNT = "web@shop.iam.gserviceaccount.com"
 _AWS_USER = "arn:aws:iam::123456789012:user/web"

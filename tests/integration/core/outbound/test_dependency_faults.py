@@ -25,7 +25,7 @@ from support.core_node import CoreNode
 from support.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, Provider, running_provider
 from support.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
 from support.freeradius import freeradius
-from support.integrations import CASES, Case, Mount, answer_http, directory
+from support.integrations import CASES, SELF_CONTAINED, Case, Mount, answer_http, directory
 from support.kdc import kerberos
 from support.mysql import mysql_server
 from support.node.attention import attention_items, attention_paths
@@ -57,7 +57,6 @@ from holdfast.server.plugins import load
 
 PLUGINS = {f"{plugin.kind}/{plugin.type}": plugin for plugin in load(())}
 
-SELF_CONTAINED = {"auth/approle", "auth/userpass", "secret/ssh", "secret/totp", "secret/transform", "secret/transit"}
 ACME = "secret/pki"
 """Its clients choose the hosts, so it has no destinations. Its case is `test_acme_validation_ends`."""
 
