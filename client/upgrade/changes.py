@@ -85,6 +85,8 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("join tokens", "your provisioning scripts"),
         Change("new performance secondaries", "your provisioning scripts"),
         Change("TTLs on followers", "each node's configuration"),
+        Change("unready nodes", _DEPLOYMENT),
+        Change("member checks", _DEPLOYMENT),
         Change("deleted transit keys", _CLIENTS),
     ),
     "0.4.0": (
