@@ -138,7 +138,7 @@ class LeaseCache:
             return bool(
                 (token and token in (lease.token, lease.owner))
                 or (accessor and lease.accessor == accessor)
-                or (lease_id and lease.lease_id == lease_id and namespace in (None, lease.namespace))
+                or (lease_id and lease.lease_id == lease_id)
             )
 
         self._drop(matches)
@@ -242,19 +242,20 @@ class LeaseCache:
         if ending == "revoke-self":
             self.evict(token=request.token)
         elif ending == "revoke-accessor":
-            self.evict(accessor=str(body.get("accessor", "")))
+            self.evict(accessor=_credential(body, "accessor"))
         elif ending == "revoke-orphan":
-            ended = str(body.get("token", ""))
+            ended = _credential(body, "token")
             with self._lock:
                 for lease in self._entries.values():
                     if lease.token and lease.owner == ended:
                         lease.owner = ""  # child tokens become orphans
             self.evict(token=ended)
         elif ending:
-            self.evict(token=str(body.get("token", "")))
+            self.evict(token=_credential(body, "token"))
         elif match["of_lease"] == "revoke":
-            self.evict(lease_id=match["which"] or str(body.get("lease_id", "")), namespace=namespace)
+            self.evict(lease_id=match["which"] or _credential(body, "lease_id"))  # in any namespace
         elif prefix := match["which"] or str(body.get("prefix", "")):
+            self.evict(lease_id=prefix)
             self._drop(
                 lambda lease: (
                     lease.namespace == namespace and bool(lease.lease_id) and lease.lease_id.startswith(prefix)
@@ -340,6 +341,11 @@ def _namespace(request: Request, inner: str) -> str:
     mount = inner.partition("/")[0] + "/"
     before = "" if path.startswith(mount) else path.partition(f"/{mount}")[0]
     return "/".join(part for part in (request.namespace, before) if part)
+
+
+def _credential(body: Mapping[str, Any], name: str) -> str:
+    """Return a token, an accessor or a lease ID as the cluster reads it."""
+    return str(body.get(name, "")).removeprefix("\ufeff").strip()
 
 
 def _object(body: object) -> Mapping[str, Any]:
