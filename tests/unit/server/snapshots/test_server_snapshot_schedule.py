@@ -119,3 +119,33 @@ async def test_clusters_with_one_id_and_one_target_prune_only_their_own_snapshot
     assert [{stored.copy_id for stored in await one.stored()} for one in (original, copy)] == [{""}, {"0000000a"}]
     for one in (original, copy, drill):
         one.stop()
+
+
+async def test_restarted_leader_reports_the_snapshot_that_it_finds(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = 1000.0
+    monkeypatch.setattr(SnapshotSchedule, "_verify", AsyncMock())
+    seal: Any = SimpleNamespace(sealed=False, status=lambda: SimpleNamespace(cluster_id="8a7f0011-1"))
+
+    def clock() -> float:
+        return now_s
+
+    for found_s in (0.0, now_s + INITIAL_DELAY_S):
+        metrics = Metrics(version="test")
+        schedule = SnapshotSchedule(
+            SnapshotSettings(target=str(tmp_path / "target")),
+            FolderTarget(tmp_path / "target"),
+            folder=tmp_path / "work",
+            maker=FakeSnapshotMaker(clock),
+            consensus=LocalConsensus(),
+            seal=seal,
+            metrics=metrics,
+            check_disk_space=lambda: None,
+            runtime=Runtime(wall_clock=clock, monotonic=clock),
+        )
+        await schedule.step()
+        now_s += INITIAL_DELAY_S
+        await schedule.step()
+        schedule.stop()
+        assert f"holdfast_snapshot_last_found_timestamp_seconds {found_s}\n" in metrics.exposition().decode()
