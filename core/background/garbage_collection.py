@@ -139,6 +139,8 @@ class GarbageCollector:
     def _clear(self) -> None:
         self._clean = None
         self._retention.clear()
+        self._removed_at.clear()  # a restore can bring a removed mount back
+        self._revoking.clear()
 
     async def _collect_connections(self, txn: Transaction, index: str) -> bool:
         """Delete the retained connections that no cluster's leases need. Return whether there were any."""
