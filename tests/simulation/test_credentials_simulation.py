@@ -1,14 +1,15 @@
 """Exactly the credentials that Holdfast reports as valid can log in: a fixed sample of `make simulate-credentials`."""
 
 import pytest
-from support.credentials_sim import faults, steps
+from support.credentials_sim import faults, restores, steps, upgrades
+from support.credentials_sim.releases import released
 from support.credentials_sim.run import run_scenario, run_seed
 from support.credentials_sim.world import World
 
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("seed", range(1, 4))
+@pytest.mark.parametrize("seed", [1, 2, 3, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (4, 12))])
 def test_servers_accept_exactly_the_valid_credentials(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()
@@ -31,3 +32,23 @@ def test_revocations_survive_a_deleted_connection_a_long_outage_and_a_failover()
     result = run_scenario(scenario, 1)
     assert not result.violation, result.report()
     assert result.counts["irrevocable leases"]
+
+
+@pytest.mark.parametrize("seed", [2, pytest.param(12, marks=pytest.mark.exhaustive, id="from the last release")])
+def test_restore_is_repaired_in_every_server(seed: int) -> None:
+    async def scenario(world: World) -> None:
+        snapshot = await restores.save_snapshot(world)
+        for mount in world.mounts:
+            await world.primary.request("update", mount.route(mount.server.rotate_root_path))
+            await world.primary.request("update", mount.route("rotate-role/app"))
+            assert await world.issue(mount, world.primary)
+        assert await world.issue(world.mounts[-1], world.primary, route="library/app/check-out")
+        await restores.restore_snapshots(world, snapshot, snapshot)
+        if world.uses_last_release:
+            await upgrades.switch_all(world, released)
+        await restores.repair(world)
+
+    result = run_scenario(scenario, seed)
+    assert not result.violation, result.report()
+    assert result.counts["later credentials reported"] == 4
+    assert result.counts["findings: adopt"] == 6

@@ -27,7 +27,7 @@ CREATION = """CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UN
 class Postgres:
     """A PostgreSQL server on loopback. It refuses to run as root, so under root it runs as the user postgres."""
 
-    def __init__(self, folder: Path, address: str, port: int, *, tls: bool) -> None:
+    def __init__(self, folder: Path, address: str, port: int, *, tls: bool, encoding: str = "UTF8") -> None:
         self._programs, self._folder = Path(require("initdb")).resolve().parent, folder
         self._user = pwd.getpwnam("postgres").pw_name if os.geteuid() == 0 else None
         self.port, self._address, self._tls = port, address, tls
@@ -38,7 +38,7 @@ class Postgres:
             self.certificates = Certificates(folder, self._user)
         self._run(
             "initdb", "--no-sync", "--auth=scram-sha-256", f"--username={ADMIN}", f"--pwfile={folder}/password",
-            "--locale=C", "--encoding=UTF8", f"--pgdata={folder}/data",
+            "--locale=C", f"--encoding={encoding}", f"--pgdata={folder}/data",
         )  # fmt: skip
         if tls:  # the user "client" logs in with its certificate
             rules = folder / "data/pg_hba.conf"
@@ -81,7 +81,7 @@ class Postgres:
         """Open a session without TLS. Raises OperationalError if the user may not log in."""
         return psycopg.connect(
             host=self._address, port=self.port, dbname=database, user=user, password=password, sslmode="disable",
-            autocommit=True,
+            autocommit=True, client_encoding="UTF8",
         )  # fmt: skip
 
     def sql(self, text: str, *, user: str = ADMIN, password: str = PASSWORD) -> Sequence[tuple[object, ...]]:
@@ -107,11 +107,13 @@ class Postgres:
 
 
 @contextlib.contextmanager
-def postgres(address: str = "127.0.0.1", port: int = 0, *, tls: bool = False) -> Iterator[Postgres]:
+def postgres(
+    address: str = "127.0.0.1", port: int = 0, *, tls: bool = False, encoding: str = "UTF8"
+) -> Iterator[Postgres]:
     """Run a server, and remove it afterwards. port: 0 for any free port."""
     folder = Path(tempfile.mkdtemp(prefix="holdfast-postgres-"))
     try:
-        server = Postgres(folder, address, port or free_ports(1)[0], tls=tls)
+        server = Postgres(folder, address, port or free_ports(1)[0], tls=tls, encoding=encoding)
         server.start()
         try:
             yield server

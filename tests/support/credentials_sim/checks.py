@@ -39,7 +39,7 @@ async def wait_for_none(world: World, find: Callable[[World], AsyncIterator[str]
 async def find_disagreements(world: World) -> AsyncIterator[str]:
     """Yield the differences between the servers and the clusters, which pending work may still resolve."""
     credentials = [credential for credential in world.credentials if credential.status is not Status.EXEMPT]
-    states = {credential: await _lease_state(credential) for credential in credentials}
+    states = {credential: await lease_state(credential) for credential in credentials}
     for credential, state in states.items():
         if state != "held" and credential.status is Status.VALID and now_s() < credential.expires_s:
             raise Violation(f"early end: the lease of {credential} is {state}")
@@ -56,8 +56,8 @@ async def find_disagreements(world: World) -> AsyncIterator[str]:
             yield f"rotation: {mount.static_user} does not log in with exactly its reported password"
 
 
-async def _lease_state(credential: Credential) -> str:
-    lease = {"lease_id": credential.mount.namespace + credential.lease_id}
+async def lease_state(credential: Credential) -> str:
+    lease = {"lease_id": credential.full_id}
     try:
         data = (await credential.site.retry("update", "sys/leases/lookup", lease)).data
     except NotFound:

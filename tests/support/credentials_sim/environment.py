@@ -60,15 +60,14 @@ def _in_real_loop(call: Call) -> Call:
 
 
 @contextmanager
-def real_drivers() -> Iterator[Link]:
+def real_drivers(link: Link, version: Callable[[Any], Any]) -> Iterator[None]:
     """Adapt the simulated environment, which already runs the blocking drivers in its event loop."""
-    link = Link()
     clock = SimpleNamespace(monotonic=elapsed_s)
     replacements: tuple[tuple[object, str, object], ...] = (
         *((module, "time", clock) for module in (caller, resources, slow_steps, destination_turns)),
-        (side_effects, "run_in_thread", link.wrap(side_effects.run_in_thread)),
-        (PostgresDriver, "run", link.wrap(_in_real_loop(PostgresDriver.run))),
-        (PostgresDriver, "drop", link.wrap(_in_real_loop(PostgresDriver.drop))),
+        (side_effects, "run_in_thread", link.wrap(version(side_effects).run_in_thread)),
+        (PostgresDriver, "run", link.wrap(_in_real_loop(version(PostgresDriver).run))),
+        (PostgresDriver, "drop", link.wrap(_in_real_loop(version(PostgresDriver).drop))),
         (times, "_BACK_OFF_S", 1),
         (times, "_BACK_OFF_S_MAX", BACKOFF_S_MAX),
         (rotation, "PAUSE_S_MAX", BACKOFF_S_MAX),
@@ -76,5 +75,5 @@ def real_drivers() -> Iterator[Link]:
     )
     with ExitStack() as stack:
         for owner, name, value in replacements:
-            stack.enter_context(mock.patch.object(owner, name, value))
-        yield link
+            stack.enter_context(mock.patch.object(version(owner), name, value))
+        yield

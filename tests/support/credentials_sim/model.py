@@ -50,6 +50,13 @@ class Mount:
     def static_user(self) -> str:
         return f"static-{self.name}"
 
+    def rewind(self, saved: Mount | None) -> None:
+        """Return to the state in a snapshot; None if the mount did not exist yet."""
+        self.path = saved.path if saved else ""
+        self.last_path = saved.last_path if saved else ""
+        self.admin = saved.admin if saved else ""
+        self.has_role = bool(saved and saved.has_role)
+
     def route(self, path: str) -> str:
         return f"{self.namespace}{self.path}/{path}"
 
@@ -72,6 +79,10 @@ class Credential:
     def __str__(self) -> str:
         return f"the {self.mount.server.name} user {self.username} ({self.mount.namespace}{self.lease_id})"
 
+    @property
+    def full_id(self) -> str:
+        return self.mount.namespace + self.lease_id
+
     def advance(self, status: Status) -> None:
         self.status = max(self.status, status)
 
@@ -81,3 +92,12 @@ class Credential:
 
     def logs_in(self) -> bool:
         return self.mount.server.logs_in(self.username, self.password)
+
+
+@dataclass(eq=False)
+class Snapshot:
+    parts: list[bytes]
+    mounts: dict[Mount, Mount]
+    """A copy of each mount that had been enabled."""
+    expiries: dict[Credential, float]
+    """The `expires_s` of each credential that had been issued."""

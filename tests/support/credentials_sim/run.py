@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import ExitStack
 from functools import partial
+from unittest import mock
 
-from support.credentials_sim import checks, faults, steps
-from support.credentials_sim.environment import real_drivers
-from support.credentials_sim.servers import running_servers
-from support.credentials_sim.world import World
+from support.credentials_sim import checks, faults, restores, steps, upgrades
+from support.credentials_sim.environment import Link, real_drivers
+from support.credentials_sim.releases import current, released
+from support.credentials_sim.servers import ENCODINGS, running_servers
+from support.credentials_sim.world import World, uses_last_release
+from support.replication_sim.environment import replacements
 from support.replication_sim.runner import Result, simulate
 from support.replication_sim.world import NotApplicable
 
 STEP_COUNT = 50
 
-Step = Callable[[World], Awaitable[None]]
+_FAILING_IN_LAST_RELEASE = ("SQL_ASCII", "EUC_TW")
+
+Step = Callable[[World], Awaitable[object]]
 
 
 async def settle(world: World) -> None:
@@ -52,6 +59,11 @@ STEPS: dict[Step, int] = {
     faults.restart_cluster: 1,
     faults.wait: 2,
     faults.fail_over: 1,
+    restores.save_snapshot: 2,
+    restores.restore: 2,
+    restores.rotate_key: 1,
+    upgrades.upgrade: 3,
+    upgrades.downgrade: 2,
     settle: 1,
 }
 """The steps and their weights."""
@@ -65,18 +77,29 @@ def run_scenario(scenario: Step, seed: int) -> Result:
     """Run a scenario that begins with a mount for each server, and then check the outcome."""
 
     async def run(world: World) -> None:
+        world.trace.add(f"PostgreSQL's encoding: {encoding}")
         await world.start()
+        if world.uses_last_release:
+            for owner, name, value in replacements(asyncio.get_running_loop(), released):
+                stack.enter_context(mock.patch.object(owner, name, value))
+            stack.enter_context(real_drivers(link, released))
+            await upgrades.switch_all(world, released)
         for server in world.servers:
             await steps.enable_mount(world, server)
         await world.refresh_mounts()
         await scenario(world)
         await _finish(world)
 
-    with running_servers() as servers, real_drivers() as link:
+    link = Link()
+    encoding = ENCODINGS[seed % len(ENCODINGS)]
+    if uses_last_release(seed) and encoding in _FAILING_IN_LAST_RELEASE:
+        encoding = "UTF8"
+    with running_servers(encoding) as servers, real_drivers(link, current), ExitStack() as stack:
         return simulate(seed, partial(World, servers, link), run, "simulate-credentials")
 
 
 async def _take_random_steps(world: World) -> None:
+    await restores.save_snapshot(world)
     for step in world.rng.choices(list(STEPS), list(STEPS.values()), k=STEP_COUNT):
         world.trace.add(step.__name__)
         try:

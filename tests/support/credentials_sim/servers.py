@@ -20,6 +20,9 @@ from holdfast.client.local import free_ports
 
 INITIAL_PASSWORD = "initial-password"
 
+ENCODINGS = ("UTF8", "SQL_ASCII", "LATIN1", "EUC_JP", "WIN1251", "EUC_TW", "KOI8R")
+"""Python has no codec for EUC_TW. Their number is prime, so that each meets every kind of seed."""
+
 _PEOPLE = f"ou=people,{BASE}"
 
 
@@ -200,11 +203,15 @@ def _dn(name: str) -> str:
 
 
 @contextmanager
-def running_servers() -> Iterator[list[Server]]:
-    """Run a new server of each kind."""
+def running_servers(encoding: str) -> Iterator[list[Server]]:
+    """Run a new server of each kind. encoding: that of PostgreSQL's databases."""
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="holdfast-servers-")))
-        servers = [PostgresServer(stack.enter_context(postgres())), ValkeyServer(directory), LdapServer(directory)]
+        servers = [
+            PostgresServer(stack.enter_context(postgres(encoding=encoding))),
+            ValkeyServer(directory),
+            LdapServer(directory),
+        ]
         for server in servers:
             stack.callback(server.kill)
             server.start()

@@ -7,17 +7,15 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+from support.credentials_sim import releases
 from support.credentials_sim.environment import Link
-from support.credentials_sim.model import Credential, Mount
+from support.credentials_sim.model import Credential, Mount, Snapshot
 from support.credentials_sim.servers import Server
 from support.credentials_sim.sites import Site
 from support.replication_sim.environment import Trace, Violation
 from support.replication_sim.world import BaseWorld, NotApplicable, describe
 
 from holdfast.core.request import Response
-from holdfast.engines.database import DatabaseEngine
-from holdfast.engines.kv import KvEngine
-from holdfast.engines.ldap import LdapEngine
 from holdfast.proto.errors import HoldfastError, NotFound
 
 T = TypeVar("T")
@@ -28,6 +26,11 @@ TTL_S = (40, 86_400, 86_400)
 
 def now_s() -> float:
     return asyncio.get_running_loop().time()
+
+
+def uses_last_release(seed: int) -> bool:
+    """Return whether a seed begins on the last release, and upgrades and downgrades its nodes."""
+    return seed % 4 == 0
 
 
 class World(BaseWorld):
@@ -43,10 +46,12 @@ class World(BaseWorld):
         self.primary = Site("primary", self.clusters[2:], self.rng)
         self.mounts: list[Mount] = []
         self.credentials: list[Credential] = []
+        self.snapshots: list[Snapshot] = []
+        self.uses_last_release = uses_last_release(seed)
 
     async def start(self) -> None:
         for node in self.clusters:
-            node.engines = (KvEngine, DatabaseEngine, LdapEngine)
+            releases.install(node, releases.current)
         for site in (self.primary, self.standby, self.secondary):
             await site.initialize()
         vault_mode = self.chance(0.5)

@@ -118,15 +118,15 @@ class Trace:
         raise structlog.DropEvent
 
 
-@contextmanager
-def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iterator[Path]:
-    """Replace the clock, the threads and the log for one run, and yield a temporary folder."""
-    replacements: tuple[tuple[object, str, object], ...] = (
+def replacements(
+    loop: asyncio.AbstractEventLoop, version: Callable[[Any], Any] = lambda code: code
+) -> list[tuple[object, str, object]]:
+    """Return the attributes that a run replaces. version: returns another release's module or class."""
+    attributes: tuple[tuple[object, str, object], ...] = (
         (clock, "time", SimpleNamespace(monotonic=loop.time, clock_gettime=lambda _clock: loop.time())),
         (raft_node, "Worker", LoopWorker),
         (node, "raft_timing", lambda config: _RAFT_TIMING if len(config.cluster.initial_members) == 1 else Timing()),
         (audit_settings, "_drill_device", lambda _folder: None),  # a file device needs a thread
-        (Pattern, "compile", _compile_pattern),
         (receiver, "RETRY_DELAY_S", 0.5),
         (fencing, "SIDE_EFFECT_S", 5.0),
         (rotation, "LATE_S", 8),
@@ -140,8 +140,14 @@ def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iter
         (reencryption, "REQUESTS_GONE_MS", REQUESTS_GONE_S * 1000),
         (retirement, "REQUESTS_GONE_MS", REQUESTS_GONE_S * 1000),
     )
+    return [(version(owner), name, value) for owner, name, value in attributes]
+
+
+@contextmanager
+def simulated_environment(loop: asyncio.AbstractEventLoop, trace: Trace) -> Iterator[Path]:
+    """Replace the clock, the threads and the log for one run, and yield a temporary folder."""
     with ExitStack() as stack:
-        for owner, name, value in replacements:
+        for owner, name, value in (*replacements(loop), (Pattern, "compile", _compile_pattern)):
             stack.enter_context(mock.patch.object(owner, name, value))
         stack.callback(structlog.configure, **structlog.get_config())
         structlog.configure(

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.links import OnMessage, OnSession
-from holdfast.proto.errors import OutcomeUnknown, Unavailable
+from holdfast.proto.errors import OutcomeUnknown, Unavailable, Unimplemented
 
 if TYPE_CHECKING:
     from support.replication_sim.cluster import Cluster
@@ -52,6 +52,8 @@ class Network:
         member = self.clusters[target]
         if not await self._transmit(caller, target, name) or member.node is None:
             raise Unavailable(f"{target} is unreachable")
+        if name not in member.node.endpoint.member_handlers:
+            raise Unimplemented(f"the release of {target} lacks the call {name}")
         return await self._serve(caller, member, member.node.endpoint.member_handlers[name], name, payload)
 
     async def _serve(self, caller: str, cluster: Cluster, handler: Handler, name: str, payload: bytes) -> bytes:
