@@ -7,14 +7,10 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-import msgspec
-
-from holdfast.cluster.raft.restore import FORMAT_WITH_OVERRIDES, Restoration
 from holdfast.cluster.snapshot.merge import read_records, write_file
 from holdfast.cluster.snapshot.spool import Spool
-from holdfast.proto.snapshot_file import SnapshotMetadata, SnapshotReader
+from holdfast.proto.snapshot_file import SnapshotReader
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Put
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import cluster_key
 
@@ -47,9 +43,3 @@ def amend(spool: Spool, sha256: bytes, changes: Mapping[bytes, bytes | None]) ->
     with spool.path(sha256).open("rb") as file:
         metadata = SnapshotReader(file).metadata
     return write_file(spool, metadata, records)
-
-
-def mark_uncompared(restoration: Restoration, snapshot: SnapshotMetadata) -> Restoration:
-    """Return a restore that also stores UNCOMPARED_KEY. It needs feature level 2."""
-    overrides = (*restoration.overrides, Put(UNCOMPARED_KEY, snapshot.created.encode()))
-    return msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)

@@ -30,14 +30,14 @@ from holdfast.cluster.seal.retained_keyrings import MARKER, MARKER_KEY, is_retai
 from holdfast.cluster.seal.rotation import REVOCATION_DUE_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot import merge
-from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Compare, amend, mark_uncompared
+from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY, Amendments, Compare, amend
 from holdfast.cluster.snapshot.copies import check_drill_supported, with_copy_records
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 from holdfast.storage import compatibility
-from holdfast.storage.batch import Precondition, Put
+from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.keys import CLEAR_NAMES_END
@@ -195,14 +195,21 @@ class Restorer:
             with closing(keyring):
                 barrier = None if restoration.replace_keys else self._seal.barrier
                 amendments = await self._compare(spool.path(restoration.sha256), keyring, barrier)
-        if amendments.records:
-            sha256 = await self._distribution.work(partial(amend, spool, restoration.sha256, amendments.records))
-            restoration = msgspec.structs.replace(restoration, sha256=sha256)
-        if amendments.is_complete and state.get(UNCOMPARED_KEY) is None:
+        records = dict(amendments.records)
+        if not amendments.is_complete or state.get(UNCOMPARED_KEY) is not None:
+            _log.warning("restore_not_compared")
+            marker = Put(UNCOMPARED_KEY, head.metadata.created.encode())
+            if compatibility.applies_restore_overrides(state.feature_level):
+                overrides = (*restoration.overrides, marker)
+                restoration = msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)
+            elif restoration.replace_keys:  # the unencrypted records come from the file
+                records[marker.key] = marker.value
+            else:
+                await self._raft.propose(Batch(puts=(marker,)), timeout_s=BARRIER_TIMEOUT_S)
+        if not records:
             return restoration
-        _log.warning("restore_not_compared")
-        can_mark = compatibility.applies_restore_overrides(state.feature_level)
-        return mark_uncompared(restoration, head.metadata) if can_mark else restoration
+        sha256 = await self._distribution.work(partial(amend, spool, restoration.sha256, records))
+        return msgspec.structs.replace(restoration, sha256=sha256)
 
     def _open_related_keyring(self, head: Head) -> Keyring | None:
         """Return the snapshot's keyring, or None unless the snapshot is a state of the same data that can be read."""

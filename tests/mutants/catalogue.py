@@ -22,6 +22,7 @@ from mutants import (
     readiness,
     remote_writes,
     replication,
+    restores,
     revocations,
     rollback,
     seal,
@@ -57,6 +58,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *workers.MUTANTS,
     *remote_writes.MUTANTS,
     *engines.MUTANTS,
+    *restores.MUTANTS,
     *revocations.MUTANTS,
     *rollback.MUTANTS,
 )

@@ -38,6 +38,7 @@ EXPECTED_VIOLATIONS = {
         "revocation_loses_its_connection": ("obligation",),
         "revocation_is_left_to_the_background": ("revoked",),
         "revocation_is_not_stored_first": ("agreement",),
+        "restore_forgets_later_leases": ("forgotten", "orphan"),
         "revocation_gives_up": ("obligation",),
         "revocation_misses_moved_leases": ("revoked", "obligation"),
     },

@@ -118,6 +118,7 @@ deployment:
   Helm chart: integration/packaging/test_helm_chart.py::test_install_upgrade_scale_and_lose_a_volume
   metrics: integration/gateways/test_public_metrics.py
   readiness: integration/server/test_readiness.py
+  repair after a restore: integration/core/test_restore_repair_command.py
   attention: integration/core/test_attention_command.py
   diagnose: integration/server/test_diagnose.py
   production checklist: integration/server/test_production_checklist.py

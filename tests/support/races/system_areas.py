@@ -193,6 +193,8 @@ _LEASES = [
     listing("sys/leases/lookup/m/creds/web"),
     read("sys/leases/count", type="irrevocable"),
     read("sys/attention"),
+    read("sys/restore-repair"),
+    write("sys/restore-repair", ids=["lease/missing", "root/missing"]).undone(),
     *(write(f"sys/{verb}", lease_id="<lease>").undone() for verb in ("leases/lookup", "renew", "revoke")),
     *(write(f"sys/{verb}/m/creds").undone() for verb in ("revoke-prefix", "revoke-force")),
     write("sys/leases/revoke-prefix/m", sync=False).undone(),

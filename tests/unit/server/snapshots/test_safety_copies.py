@@ -5,7 +5,6 @@ import errno
 import re
 import shlex
 import shutil
-from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -13,10 +12,10 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from support.restored_sites import restore, save
 from support.simulated_sites import DR, Site, run_sites
 
 from holdfast.cluster.snapshot.safety_copies import FOLDER, SafetyCopy
-from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound
 
 COPIES = "sys/storage/raft/safety-copies"
@@ -28,29 +27,6 @@ async def copies(site: Site) -> list[dict[str, Any]]:
 
 async def reminder(site: Site) -> str:
     return (await site.cluster.request("read", "sys/seal-status")).data["next_step"]
-
-
-async def save(site: Site) -> bytes:
-    async def read() -> bytes:
-        request = Request(operation=Operation.READ, path="", token=site.token)
-        return b"".join([part.data async for part in site.cluster.running_node().snapshots.save(request)])
-
-    return await site.cluster.run(read())
-
-
-async def restore(site: Site, file: bytes, **options: bool) -> dict[str, Any]:
-    async def upload() -> AsyncIterator[bytes]:
-        yield file
-
-    request, streams = (
-        Request(operation=Operation.UPDATE, path="", token=site.token),
-        site.cluster.running_node().snapshots,
-    )
-    restored = (await site.cluster.run(streams.restore(request, upload(), force=True, **options))).data
-    await asyncio.sleep(5)
-    if restored["keys_replaced"]:
-        await site.cluster.unseal()
-    return restored
 
 
 async def invite(primary: Site, name: str) -> str:

@@ -1,0 +1,28 @@
+"""Mistakes with which a restore forgets an external system."""
+
+from mutants.edit import Edit
+from mutants.mutant import Mutant
+
+_COMPARISON = "core/restore/comparison.py"
+_TEST = "tests/unit/core/restore/test_restore_repair.py::test_"
+
+MUTANTS = (
+    Mutant(
+        "restore_forgets_later_leases",
+        "a credential that was issued after the snapshot works forever",
+        Edit(_COMPARISON, "Comparison.run", "await self._keep_lease(lease_id)", "None"),
+        (f"{_TEST}later_credential_is_reported_until_it_is_revoked",),
+    ),
+    Mutant(
+        "restore_revokes_at_another_server",
+        "a revocation succeeds at the snapshot's server, and the credential still works",
+        Edit(_COMPARISON, "Comparison._snapshot_can_revoke", "server is None", "True"),
+        (f"{_TEST}later_credential_is_reported_until_it_is_revoked",),
+    ),
+    Mutant(
+        "restore_forgets_earlier_findings",
+        "a second restore takes an outdated password for the current one",
+        Edit(_COMPARISON, "Comparison._compare_passwords", "await self._open_changes(self._replaced)", "{}"),
+        (f"{_TEST}return_to_the_safety_copy_leaves_nothing_to_repair",),
+    ),
+)

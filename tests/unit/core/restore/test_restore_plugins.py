@@ -1,0 +1,125 @@
+"""Each plugin that rotates a password or leases a credential tells a restore about it."""
+
+import asyncio
+from typing import Any
+
+import pytest
+from support import aws_samples, gcp_samples
+from support.restored_sites import read, repair, reported, restore, run_with_plugins, save
+from support.simulated_sites import Site
+
+from holdfast.auth.aws import AwsMethod
+from holdfast.auth.azure import AzureMethod
+from holdfast.auth.gcp import GcpMethod
+from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.engines.aws import AwsEngine
+from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.pki import PkiEngine
+from holdfast.server import plugins
+
+
+def test_every_rotating_route_and_external_lease_is_declared() -> None:
+    total = 0
+    for create in plugins.ENGINES:
+        plugin = create()
+        hooks = resolve_hooks(plugin)
+        patterns = [path.pattern for path in plugin.paths()]
+        rotating = [
+            one for one in patterns if any(word in one for word in ("rotate-root", "static-cred", "rotate-key"))
+        ]
+        assert len(hooks.external_state.rotated) >= len(rotating), plugin.type
+        if hooks.revoke and not hooks.revokes_in_view:
+            assert hooks.external_state.find_server, plugin.type
+        total += len(rotating)
+    assert total >= 13
+
+
+@pytest.mark.parametrize("method", [AwsMethod, AzureMethod, GcpMethod])
+def test_key_of_an_auth_method_is_adopted(method: Any) -> None:
+    def config(key: str) -> dict[str, str]:
+        return {
+            "aws": {"access_key": key, "secret_key": key},
+            "azure": {"tenant_id": "t", "resource": "r", "client_id": "app", "client_secret": key},
+            "gcp": {"credentials": gcp_samples.credentials(private_key_id=key)},
+        }[method.type]
+
+    async def test(site: Site) -> None:
+        path = "auth/m/config/client" if method is AwsMethod else "auth/m/config"
+        await site.write("sys/auth/m", type=method.type)
+        await site.write(path, **config("old"))
+        snapshot = await save(site)
+        await site.write(path, **config("new"))
+        await check_repair_returns_to_the_present(site, snapshot, [path])
+
+    run_with_plugins(test, method)
+
+
+async def check_repair_returns_to_the_present(site: Site, snapshot: bytes, paths: list[str]) -> None:
+    present = await save(site)
+    await restore(site, snapshot)
+    assert await reported(site) == paths
+    assert not await repair(site)
+    repaired = await save(site)
+    for state in (present, repaired):  # an older password is reported in only one direction
+        await restore(site, state)
+        assert await reported(site) == []
+
+
+def test_aws_keys_are_adopted() -> None:
+    async def test(site: Site) -> None:
+        await site.write("sys/mounts/aws", type="aws")
+        await site.write("aws/config/root", access_key="AKIAEXAMPLE", secret_key="secret")
+        await site.write("aws/static-roles/app", username="app", rotation_period="1h")
+        snapshot = await save(site)
+        await site.write("aws/static-roles/app", rotation_period=60)
+        await site.write("aws/config/rotate-root")
+        await asyncio.sleep(100)
+        await site.write("aws/static-roles/app", rotation_period="1h")
+        await check_repair_returns_to_the_present(site, snapshot, ["aws/config/root", "aws/static-roles/app"])
+
+    run_with_plugins(test, lambda: AwsEngine(aws_samples.FakeAws()))
+
+
+def test_google_keys_and_accounts_are_adopted() -> None:
+    async def test(site: Site) -> None:
+        await site.write("sys/mounts/gcp", type="gcp")
+        await site.write("gcp/config", credentials=gcp_samples.credentials())
+        await site.write("gcp/roleset/ci", project="shop", bindings=gcp_samples.BINDINGS)
+        snapshot = await save(site)
+        await site.write("gcp/config/rotate-root")
+        await site.write("gcp/roleset/ci/rotate")
+        await site.write("gcp/static-account/app", service_account_email="app@shop.iam.gserviceaccount.com")
+        paths = ["gcp/config", "gcp/roleset/ci", "gcp/static-account/app"]
+        await check_repair_returns_to_the_present(site, snapshot, paths)
+
+    run_with_plugins(test, lambda: GcpEngine(gcp_samples.FakeGoogle()))
+
+
+def test_leased_certificate_is_revoked() -> None:
+    async def test(site: Site) -> None:
+        await site.write("sys/mounts/pki", type="pki")
+        await site.write("pki/root/generate/internal", common_name="ca", key_type="ec", ttl="48h")
+        await site.write("pki/roles/web", allow_any_name=True, generate_lease=True, key_type="ec", ttl="1h")
+        snapshot = await save(site)
+        serial = (await site.write("pki/issue/web", common_name="web"))["serial_number"]
+        await restore(site, snapshot)
+        assert not await repair(site)
+        assert (await read(site, f"pki/cert/{serial}"))["revocation_time"]
+
+    run_with_plugins(test, PkiEngine)
+
+
+def test_rotated_kv_secret_is_reported_until_its_next_rotation() -> None:
+    async def test(site: Site) -> None:
+        await site.write("secret/rotators/default", type="password")
+        await site.write("secret/data/app", data={"password": "first"})
+        snapshot = await save(site)
+        await site.write("secret/rotation/app")
+        await asyncio.sleep(40)
+        await restore(site, snapshot)
+        assert await reported(site) == ["secret/metadata/app"]
+        await site.write("secret/rotation/app")
+        await asyncio.sleep(40)
+        assert await reported(site) == []
+
+    run_with_plugins(test)

@@ -1,0 +1,401 @@
+"""What a restore keeps, reports and repairs, on complete nodes in virtual time."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import pytest
+from support.replication_sim.database import PLUGIN, Database
+from support.restored_sites import REPAIR, read, repair, reported, restore, run_with_plugins, save
+from support.simulated_sites import PERFORMANCE, Site
+
+from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.plugin.walking import walk
+from holdfast.core.restore import engine
+from holdfast.engines.database import DatabaseEngine
+from holdfast.engines.database.driver import Target
+from holdfast.engines.database.drivers import Connections
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, PermissionDenied
+from holdfast.storage import compatibility
+from holdfast.storage.transaction import Transaction
+
+
+class Servers(Database):
+    """A driver for two servers that check the administrator's password."""
+
+    def __init__(self) -> None:
+        self.users = {url: {"admin": "initial"} for url in ("first", "second")}
+
+    def _log_in(self, target: Target) -> dict[str, str]:
+        users = self.users[target.url.rpartition("@")[2]]
+        if users["admin"] not in target.passwords:
+            raise NothingDone(FailedPrecondition("wrong password"))
+        return users
+
+    async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
+        self._log_in(target).update(text.split()[1:] for text in texts if text.startswith("SET "))
+
+    async def drop(self, target: Target, users: Mapping[str, Sequence[str]], until: Deadline) -> Mapping[str, None]:
+        for user in users:
+            self._log_in(target).pop(user, None)
+        return dict.fromkeys(users)
+
+    def accept(self, login: Mapping[str, Any]) -> bool:
+        return any(users.get(login["username"]) == login["password"] for users in self.users.values())
+
+
+def run(test: Callable[..., Awaitable[None]], count: int = 1) -> None:
+    """Call `test` with the servers, a snapshot with the mount `db`, and the clusters."""
+    servers = Servers()
+
+    async def prepare(site: Site, *others: Site) -> None:
+        await site.write("sys/mounts/db", type="database")
+        await connect(site, "db", "first")
+        await site.write("db/static-roles/app", db_name="main", username="app", rotation_period="720h")
+        await test(servers, await save(site), site, *others)
+
+    run_with_plugins(prepare, lambda: DatabaseEngine(Connections({PLUGIN: servers})), count=count)
+
+
+async def connect(site: Site, mount: str, server: str, name: str = "main") -> None:
+    url = "{{username}}:{{password}}@" + server
+    login = {"username": "admin", "password": "initial"}
+    await site.write(f"{mount}/config/{name}", plugin_name=PLUGIN, connection_url=url, allowed_roles="*", **login)
+    await site.write(f"{mount}/roles/web", db_name=name, creation_statements=Database.rotation)
+
+
+async def issue(site: Site, mount: str = "db") -> dict[str, Any]:
+    response = await site.cluster.request("read", f"{mount}/creds/web", token=site.token)
+    return {**response.data, "lease": f"{mount}/creds/web/{response.lease_id.rpartition('/')[2]}"}
+
+
+async def rotate_and_issue(site: Site) -> dict[str, Any]:
+    await site.write("db/rotate-root/main")
+    await site.write("db/rotate-role/app")
+    return await issue(site)
+
+
+def begin(site: Site) -> Transaction:
+    node = site.cluster.running_node()
+    return Transaction(node._raft, node._barrier())
+
+
+@pytest.mark.parametrize("way", ["repair", "prefix"])
+@pytest.mark.parametrize("new", ["lease", "server", "connection", "mount", "namespace"])
+def test_later_credential_is_reported_until_it_is_revoked(new: str, way: str) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        mount = {"mount": "later", "namespace": "team/later"}.get(new, "db")
+        if mount != "db":
+            await site.write("sys/namespaces/team")
+            await site.write(mount.replace("later", "sys/mounts/later"), type="database")
+        if new != "lease":
+            await connect(site, mount, "second", "other" if new == "connection" else "main")
+        login = await issue(site, mount)
+        await site.write("db/roles/web", db_name="main")
+        other = await issue(site)
+        await restore(site, snapshot)
+        await restore(site, snapshot, skip_safety_copy=True)
+        assert {login["lease"], other["lease"]} <= {*await reported(site)}
+        assert servers.accept(login)
+        if way == "prefix":
+            await site.write(f"sys/leases/revoke-prefix/{mount}", sync=True)
+            assert not servers.accept(login)
+            assert login["lease"] not in await reported(site)
+        await repair(site)
+        assert not servers.accept(login)
+        assert not servers.accept(other)
+        await repair(site, dismiss=True)
+        await site.write(REPAIR, ids=(await read(site, REPAIR))["obsolete"])
+        await asyncio.sleep(30)
+        assert not await walk(begin(site), "local/restore")
+        assert not await walk(begin(site), "shared/ns")
+        assert len(await begin(site).list("shared/mount")) == 1
+
+    run(test)
+
+
+@pytest.mark.parametrize("keys", ["same", "rotated", "root rotated", "dropped"])
+def test_rotated_passwords_are_adopted(keys: str) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        if keys == "dropped":
+            await site.write("sys/rotate/config", reencrypt=True, keep_terms=1)
+        if keys == "root rotated":
+            began = await site.write("sys/rekey/init", secret_shares=1, secret_threshold=1, rotate_root_key=True)
+            await site.write("sys/rekey/update", nonce=began["nonce"], key=site.cluster.shares[0])
+        if keys != "same":
+            await site.write("sys/rotate")
+            for _ in range(4):  # the cluster's time advances with writes
+                await site.put("value")
+                await asyncio.sleep(20)
+        login = await rotate_and_issue(site)
+        static = await read(site, "db/static-creds/app")
+        assert (await restore(site, snapshot))["keys_replaced"] == (keys == "dropped")
+        assert await reported(site) == ["db/config/main", login["lease"], "db/static-roles/app"]
+        assert static["password"] not in str(await read(site, REPAIR))
+        assert not await repair(site)
+        assert (await read(site, "db/static-creds/app"))["password"] == static["password"]
+        assert not servers.accept(login)
+        assert await reported(site) == []
+
+    run(test)
+
+
+def test_rotation_after_the_restore_is_not_overwritten() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await site.write("db/rotate-role/app")
+        await restore(site, snapshot)
+        (finding,) = (await read(site, REPAIR))["findings"]
+        await site.write("db/rotate-role/app")
+        await site.write(REPAIR, ids=[finding["id"]])
+        assert servers.accept(await read(site, "db/static-creds/app"))
+
+    run(test)
+
+
+def test_root_password_that_does_not_work_is_not_stored() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await site.write("db/rotate-root/main")
+        await restore(site, snapshot)
+        servers.users["first"]["admin"] = "initial"  # the database is restored too
+        assert await repair(site) == ("db/config/main remains: wrong password",)
+        assert servers.accept(await issue(site))
+
+    run(test)
+
+
+def test_later_connection_and_static_role_are_recreated() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await connect(site, "db", "second", "other")
+        await site.write("db/rotate-root/other")
+        await site.write("db/static-roles/new", db_name="other", username="new", rotation_period="720h")
+        await restore(site, snapshot)
+        assert not await repair(site)
+        await site.write("db/rotate-role/new")
+        assert servers.accept(await read(site, "db/static-creds/new"))
+
+    run(test)
+
+
+def test_deleting_a_namespace_revokes_the_leases_of_its_retained_mount() -> None:
+    async def test(servers: Servers, _snapshot: bytes, site: Site) -> None:
+        await site.write("sys/namespaces/team")
+        snapshot = await save(site)
+        await site.write("team/sys/mounts/later", type="database")
+        await connect(site, "team/later", "second")
+        login = await issue(site, "team/later")
+        await restore(site, snapshot)
+        await site.cluster.request("delete", "sys/namespaces/team", token=site.token)
+        await asyncio.sleep(90)
+        assert not servers.accept(login)
+
+    run(test)
+
+
+def test_static_role_of_a_disabled_mount_is_rotated() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await site.write("db/rotate-role/app")
+        await site.cluster.request("delete", "sys/mounts/db", token=site.token)
+        await asyncio.sleep(30)
+        await restore(site, snapshot)
+        assert [finding["action"] for finding in (await read(site, REPAIR))["findings"]] == ["verify", "rotate"]
+        assert not await repair(site)
+        await asyncio.sleep(30)
+        assert servers.accept(await read(site, "db/static-creds/app"))
+
+    run(test)
+
+
+def test_return_to_the_safety_copy_leaves_nothing_to_repair() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await site.write("sys/mounts/later", type="database")
+        await connect(site, "later", "second")
+        logins = [await rotate_and_issue(site), await issue(site, "later")]
+        await restore(site, snapshot)
+        (copy,) = (await read(site, "sys/storage/raft/safety-copies"))["copies"]
+        await restore(site, Path(copy["path"]).read_bytes())
+        assert await reported(site) == []
+        assert all(map(servers.accept, [*logins, await issue(site), await read(site, "db/static-creds/app")]))
+
+    run(test)
+
+
+def test_drill_reports_but_changes_no_server() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        await site.write("db/roles/web", default_ttl=30)
+        await site.write("db/rotate-role/app")
+        login = await issue(site)
+        await restore(site, snapshot, drill=True)
+        await asyncio.sleep(90)
+        with pytest.raises(FailedPrecondition, match="drill"):
+            await repair(site)
+        assert await reported(site) == [login["lease"], "db/static-roles/app"]
+        assert servers.accept(login)
+
+    run(test)
+
+
+@pytest.fixture(params=[True, False])
+def with_and_without_overrides(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """At feature level 1, a RESTORE entry cannot add a record."""
+    monkeypatch.setattr(compatibility, "applies_restore_overrides", lambda _level: request.param)
+
+
+@pytest.mark.usefixtures("with_and_without_overrides")
+def test_new_cluster_reports_its_external_mounts_until_dismissed() -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site, new: Site) -> None:
+        new.cluster.shares = site.cluster.shares
+        await restore(new, snapshot)
+        new.token = site.token
+        await new.write("sys/mounts/later", type="database")
+        assert "could not read" in (await repair(new))[0]
+        assert await reported(new) == ["db/"]
+        await repair(new, dismiss=True)
+        assert await reported(new) == []
+
+    run(test, 2)
+
+
+@pytest.mark.usefixtures("with_and_without_overrides")
+def test_unreadable_lease_is_reported_and_hides_no_other() -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site) -> None:
+        damaged = await issue(site)
+        intact = await issue(site)
+        txn = begin(site)
+        txn.put(f"local/lease/entry/{damaged['lease']}", b"damaged")
+        await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
+        await restore(site, snapshot)
+        assert await reported(site) == ["db/", intact["lease"]]
+
+    run(test)
+
+
+@pytest.mark.parametrize("skip", [False, True])
+def test_no_credential_is_issued_after_the_comparison(skip: bool) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        restorer = site.cluster.running_node()._restorer
+        compare = restorer._compare
+
+        async def compare_and_issue(*arguments: Any) -> Any:
+            amendments = await compare(*arguments)
+            with pytest.raises(HoldfastError):
+                await issue(site)
+            return amendments
+
+        with mock.patch.object(restorer, "_compare", compare_and_issue):
+            await restore(site, snapshot, skip_safety_copy=skip)
+        assert servers.users["first"].keys() == {"admin", "app"}
+
+    run(test)
+
+
+def test_repair_revokes_the_leases_that_a_secondary_has_of_a_later_mount() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/mounts/later", type="database")
+        await connect(site, "later", "second")
+        await asyncio.sleep(2)
+        login = await issue(secondary, "later")
+        await restore(site, snapshot)
+        await asyncio.sleep(30)
+        assert servers.accept(login)
+        await repair(site)
+        await asyncio.sleep(90)
+        assert not servers.accept(login)
+
+    run(test, 2)
+
+
+def test_mount_that_is_disabled_again_after_a_restore_waits_for_the_secondary() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        async def disable_while_disconnected() -> None:
+            site.disconnect(secondary)
+            with suppress(HoldfastError):
+                await site.cluster.request("delete", "sys/mounts/db", token=site.token)
+            await asyncio.sleep(30)
+
+        await secondary.follow(site, PERFORMANCE)
+        await disable_while_disconnected()
+        await restore(site, snapshot)
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(60)
+        login = await issue(secondary)
+        await disable_while_disconnected()
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(90)
+        assert not servers.accept(login)
+
+    run(test, 2)
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+def test_retained_mount_stays_behind_a_paths_filter(namespace: str) -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/namespaces/team")
+        await site.write(f"{namespace}sys/mounts/later", type="database")
+        await site.write(f"{PERFORMANCE}/primary/paths-filter/paris", mode="deny", paths=[f"{namespace}later/"])
+        await connect(site, f"{namespace}later", "second", "denied")
+        await restore(site, snapshot)
+        await asyncio.sleep(60)
+        await restore(site, snapshot)  # the secondary copies again, under the updated rules
+        await asyncio.sleep(30)
+        assert "config/denied" in str(await walk(begin(site), "shared"))
+        assert "config/denied" not in str(await walk(begin(secondary), "shared"))
+
+    run(test, 2)
+
+
+def test_restored_secondary_keeps_its_lease_and_the_mount_of_its_primary() -> None:
+    async def test(servers: Servers, _snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        snapshot = await save(secondary)
+        await site.write("sys/mounts/later", type="database")
+        await connect(site, "later", "second")
+        await rotate_and_issue(site)
+        await asyncio.sleep(2)
+        login = await issue(secondary, "later")
+        await restore(secondary, snapshot)
+        await asyncio.sleep(30)
+        assert await reported(secondary) == [login["lease"]]
+        await secondary.write(REPAIR, ids=(await read(secondary, REPAIR))["obsolete"])
+        assert not await repair(secondary)
+        await asyncio.sleep(30)
+        assert not servers.accept(login)
+        assert servers.accept(await issue(site, "later"))
+
+    run(test, 2)
+
+
+def test_pages_list_each_finding_once() -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site) -> None:
+        for _ in range(3):
+            await rotate_and_issue(site)
+        await restore(site, snapshot)
+        with mock.patch.object(engine, "_PAGE", 2):
+            pages = [await read(site, REPAIR)]
+            while pages[-1]["next"]:
+                pages.append(await read(site, REPAIR, after=pages[-1]["next"]))
+        assert sorted(finding["path"] for page in pages for finding in page["findings"]) == await reported(site)
+        with pytest.raises(InvalidArgument, match="cannot be dismissed"):
+            await repair(site, dismiss=True)
+
+    run(test)
+
+
+def test_token_sees_only_what_it_may_list_and_needs_sudo_to_repair() -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site) -> None:
+        await rotate_and_issue(site)
+        await restore(site, snapshot)
+        rules = ("sys/attention", REPAIR, "db/static-roles/*")
+        policy = "\n".join(f'path "{path}" {{ capabilities = ["read", "list", "update"] }}' for path in rules)
+        await site.write("sys/policies/acl/viewer", policy=policy)
+        created = await site.cluster.request("update", "auth/token/create", {"policies": ["viewer"]}, token=site.token)
+        site.token = created.auth["client_token"]
+        assert await reported(site) == ["db/static-roles/app"]
+        with pytest.raises(PermissionDenied):
+            await site.write(REPAIR, ids=["uncompared"], dismiss=True)
+
+    run(test)
