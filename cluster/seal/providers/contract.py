@@ -21,7 +21,7 @@ NAME_PATTERN = re.compile(r"[a-z0-9]([a-z0-9-]{0,30}[a-z0-9])?")
 NAME_RULE = "lower-case letters, digits and inner hyphens, at most 32 characters"
 
 CALL_TIMEOUT_S = 10.0
-"""The timeout of one provider call."""
+"""The timeout of one provider call. A process that has to look up names gets twice as long."""
 
 SOCKET_TIMEOUT_S = 4.0
 """The socket timeout for providers that are reached over a network."""

@@ -31,6 +31,7 @@ from holdfast.storage.decoding import MALFORMED
 WORKER = "holdfast.cluster.seal.providers.worker"
 KILL_WAIT_S = 1.0
 ANSWER_BYTES_MAX = 32 * 1024
+_LOCAL_TYPES = ("age", "pkcs11")
 _orders = msgspec.msgpack.Encoder()
 _answers = msgspec.msgpack.Decoder(ProviderResponse)
 
@@ -51,16 +52,18 @@ class ProviderProcesses:
 
     async def run(self, order: ProviderRequest) -> bytes:
         name = order.name
+        # A key service and its login service are two names, and a dead name server delays each by five seconds.
+        timeout_s = self._timeout_s if order.type in _LOCAL_TYPES else 2 * self._timeout_s
         try:
-            async with asyncio.timeout(self._timeout_s), self._turns.setdefault(name, asyncio.Lock()):
+            async with asyncio.timeout(timeout_s), self._turns.setdefault(name, asyncio.Lock()):
                 order = msgspec.structs.replace(
-                    order, spent=self._spent.of(name), seconds=self._timeout_s, address_file=self._address_file
+                    order, spent=self._spent.of(name), seconds=timeout_s, address_file=self._address_file
                 )
                 answer, code = await self._process(order)
         except TimeoutError:
             raise ProviderError(
                 Health.TIMEOUT,
-                f"the provider did not respond within {self._timeout_s:g} s; check that it is running and reachable",
+                f"the provider did not respond within {timeout_s:g} s; check that it is running and reachable",
             ) from None
         except OSError as error:
             raise ProviderError(

@@ -51,6 +51,11 @@ def worker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Pro
     return make
 
 
+async def test_remote_provider_gets_time_for_lookups(identity: Path, worker: Callable[..., ProviderProcesses]) -> None:
+    with pytest.raises(ProviderError, match=r"within 0\.2 s"):
+        await worker("import signal; signal.pause()", timeout_s=0.1).run(order_of(identity, type="awskms"))
+
+
 async def test_wraps_and_errors_cross_process_boundary(identity: Path) -> None:
     processes = ProviderProcesses(timeout_s=60)
     blob = await processes.run(order_of(identity))
