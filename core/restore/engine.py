@@ -26,7 +26,6 @@ from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import (
-    Boolean,
     HandlerContext,
     Operation,
     OperationSpec,
@@ -56,7 +55,7 @@ class RepairEngine:
 
     type = "restore-repair"
     help = "The credentials that were issued, and the passwords that were rotated, after a restored snapshot."
-    sole_routes = ("",)
+    sole_routes = ("", "apply", "dismiss")
 
     def __init__(
         self, plugins: Declarations, check_side_effects: Callable[[], None], role: Callable[[], ClusterRole]
@@ -71,17 +70,15 @@ class RepairEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         after = {"after": Text("The `next` of the previous response. Repeat until that is empty.")}
-        selection = {
-            "ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX),
-            "dismiss": Boolean("Delete the findings without repairing them. Not for leases and retained settings."),
-        }
-        operations = {
-            Operation.READ: OperationSpec(self._list, "List the findings, and the IDs of obsolete ones.", after),
-            Operation.UPDATE: OperationSpec(
-                self._update, "Repair findings. There is a warning for each that remains.", selection, serialize=False
-            ),
-        }
-        return (PathSpec("", operations, self.help, sudo=True, tree=True),)
+        ids = {"ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX)}
+        read = OperationSpec(self._list, "List the findings, and the IDs of obsolete ones.", after)
+        apply = OperationSpec(self._apply, "Repair findings. Each that remains has a warning.", ids, serialize=False)
+        dismiss = OperationSpec(self._dismiss, "Delete findings, except those of leases, without repairing them.", ids)
+        return (
+            PathSpec("", {Operation.READ: read}, self.help, sudo=True, tree=True),
+            PathSpec("apply", {Operation.UPDATE: apply}, apply.help, sudo=True, tree=True),
+            PathSpec("dismiss", {Operation.UPDATE: dismiss}, dismiss.help, sudo=True, tree=True),
+        )
 
     async def _list(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
@@ -99,19 +96,21 @@ class RepairEngine:
                 obsolete.append(finding_id)
         return Response(data={"findings": findings, "obsolete": obsolete, "next": cursor})
 
-    async def _update(self, ctx: HandlerContext, txn: StorageView) -> Response:
+    async def _dismiss(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
-        ids = ctx.data["ids"] or ()
-        folders = {finding_id: _folder_of(finding_id, "ids") for finding_id in ids if finding_id != UNCOMPARED}
-        if ctx.data["dismiss"]:
-            if {LEASES, MOUNTS}.intersection(folders.values()):
+        for finding_id in ctx.data["ids"] or ():
+            if finding_id != UNCOMPARED and _folder_of(finding_id, "ids") in (LEASES, MOUNTS):
                 raise InvalidArgument(
                     "a lease or its retained settings cannot be dismissed: repair them, or force the revocation",
                     field="ids",
                 )
-            for finding_id in ids:
-                _delete(txn, finding_id)
-            return Response()
+            _delete(txn, finding_id)
+        return Response()
+
+    async def _apply(self, ctx: HandlerContext, txn: StorageView) -> Response:
+        assert isinstance(txn, Transaction)
+        ids = ctx.data["ids"] or ()
+        folders = {finding_id: _folder_of(finding_id, "ids") for finding_id in ids if finding_id != UNCOMPARED}
         await check_activated(txn)
         self._check_side_effects()
         leases = [finding_id for finding_id in ids if folders.get(finding_id) == LEASES]

@@ -34,8 +34,9 @@ async def reported(site: Site) -> list[str]:
 
 async def repair(site: Site, *, dismiss: bool = False) -> Sequence[str]:
     """Repair all findings, and return the warnings."""
-    data = {"ids": [finding["id"] for finding in (await read(site, REPAIR))["findings"]], "dismiss": dismiss}
-    return (await site.cluster.request("update", REPAIR, data, token=site.token, timeout_s=30)).warnings
+    data = {"ids": [finding["id"] for finding in (await read(site, REPAIR))["findings"]]}
+    path = f"{REPAIR}/{'dismiss' if dismiss else 'apply'}"
+    return (await site.cluster.request("update", path, data, token=site.token, timeout_s=30)).warnings
 
 
 async def save(site: Site) -> bytes:

@@ -119,6 +119,7 @@ deployment:
   metrics: integration/gateways/test_public_metrics.py
   readiness: integration/server/test_readiness.py
   repair after a restore: integration/core/test_restore_repair_command.py
+  cluster settings: integration/server/test_cluster_settings.py
   attention: integration/core/test_attention_command.py
   diagnose: integration/server/test_diagnose.py
   production checklist: integration/server/test_production_checklist.py

@@ -33,7 +33,7 @@ def repair(app: App, *, prefix: str, dry_run: bool, dismiss: bool, yes: bool) ->
 
     Revokes the credentials that were issued after the snapshot, and stores the passwords that were rotated since. It
     lists the findings of all namespaces, and asks for confirmation; without a terminal, it needs -yes. It needs sudo on
-    sys/restore-repair, and is safe to repeat. The exit code is 2 if a finding remains.
+    sys/restore-repair and below, and is safe to repeat. The exit code is 2 if a finding remains.
 
     \b
     Examples:
@@ -60,7 +60,7 @@ def repair(app: App, *, prefix: str, dry_run: bool, dismiss: bool, yes: bool) ->
                 yes=yes,
             )
         for ids in (*_batches(findings), *_split(obsolete)):
-            for warning in client.logical.write(_PATH, {"ids": ids, "dismiss": dismiss}).warnings:
+            for warning in client.logical.write(f"{_PATH}/{'dismiss' if dismiss else 'apply'}", {"ids": ids}).warnings:
                 app.caution(warning)
         confirmed = {finding["id"] for finding in findings}
         remaining = [finding for finding in _list_findings(client, prefix)[0] if finding["id"] in confirmed]

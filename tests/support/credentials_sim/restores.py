@@ -171,7 +171,7 @@ async def repair(world: World) -> None:
     await _upgrade_primary(world)
     findings = await list_findings(world)
     world.counts.update(f"findings: {finding['action']}" for finding in findings)
-    request = world.send(world.primary, "update", REPAIR, {"ids": [finding["id"] for finding in findings]})
+    request = world.send(world.primary, "update", f"{REPAIR}/apply", {"ids": [finding["id"] for finding in findings]})
     await faults.disturbed(world, world.primary, world.choose(world.mounts), request)
     await checks.wait_for_none(world, _repeat_repair)
 
@@ -179,8 +179,8 @@ async def repair(world: World) -> None:
 async def _repeat_repair(world: World) -> AsyncIterator[str]:
     """The operator steps in only where no state has the password: it was deleted with its connection or its mount."""
     for finding in await list_findings(world):
-        selection = {"ids": [finding["id"]], "dismiss": finding["action"] == "manual"}
-        warnings = (await world.primary.retry("update", REPAIR, selection)).warnings
+        verb = "dismiss" if finding["action"] == "manual" else "apply"
+        warnings = (await world.primary.retry("update", f"{REPAIR}/{verb}", {"ids": [finding["id"]]})).warnings
         world.trace.add(f"  {finding['action']} {finding['path']}: {warnings}")
         for mount in world.enabled_mounts:
             is_lost = finding["action"] == "verify" or (finding["action"] == "rotate" and not mount.admin)

@@ -108,7 +108,7 @@ def test_later_credential_is_reported_until_it_is_revoked(new: str, way: str) ->
         assert not servers.accept(login)
         assert not servers.accept(other)
         await repair(site, dismiss=True)
-        await site.write(REPAIR, ids=(await read(site, REPAIR))["obsolete"])
+        await site.write(f"{REPAIR}/apply", ids=(await read(site, REPAIR))["obsolete"])
         await asyncio.sleep(30)
         assert not await walk(begin(site), "local/restore")
         assert not await walk(begin(site), "shared/ns")
@@ -149,7 +149,7 @@ def test_rotation_after_the_restore_is_not_overwritten() -> None:
         await restore(site, snapshot)
         (finding,) = (await read(site, REPAIR))["findings"]
         await site.write("db/rotate-role/app")
-        await site.write(REPAIR, ids=[finding["id"]])
+        await site.write(f"{REPAIR}/apply", ids=[finding["id"]])
         assert servers.accept(await read(site, "db/static-creds/app"))
 
     run(test)
@@ -360,7 +360,7 @@ def test_restored_secondary_keeps_its_lease_and_the_mount_of_its_primary() -> No
         await restore(secondary, snapshot)
         await asyncio.sleep(30)
         assert await reported(secondary) == [login["lease"]]
-        await secondary.write(REPAIR, ids=(await read(secondary, REPAIR))["obsolete"])
+        await secondary.write(f"{REPAIR}/apply", ids=(await read(secondary, REPAIR))["obsolete"])
         assert not await repair(secondary)
         await asyncio.sleep(30)
         assert not servers.accept(login)
@@ -389,13 +389,13 @@ def test_token_sees_only_what_it_may_list_and_needs_sudo_to_repair() -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site) -> None:
         await rotate_and_issue(site)
         await restore(site, snapshot)
-        rules = ("sys/attention", REPAIR, "db/static-roles/*")
+        rules = ("sys/attention", f"{REPAIR}*", "db/static-roles/*")
         policy = "\n".join(f'path "{path}" {{ capabilities = ["read", "list", "update"] }}' for path in rules)
         await site.write("sys/policies/acl/viewer", policy=policy)
         created = await site.cluster.request("update", "auth/token/create", {"policies": ["viewer"]}, token=site.token)
         site.token = created.auth["client_token"]
         assert await reported(site) == ["db/static-roles/app"]
         with pytest.raises(PermissionDenied):
-            await site.write(REPAIR, ids=["uncompared"], dismiss=True)
+            await site.write(f"{REPAIR}/dismiss", ids=["uncompared"])
 
     run(test)
