@@ -99,7 +99,8 @@ class Host:
         self.usual, self.new, self.firewalled = (f"10.{net}.{number // 250}.{number % 250 + 1}" for net in (1, 2, 3))
         self.received: Counter[str] = Counter()
         """How often each address has received data."""
-        self._clients: set[asyncio.StreamWriter] = set()
+        self._clients: dict[asyncio.StreamWriter, object] = {}
+        """With its task, to which the event loop has only a weak reference."""
         self.repair()
 
     def repair(self) -> None:
@@ -119,7 +120,7 @@ class Host:
         """Relay a TCP port, and return NAME:PORT. tls: terminated here. inner_tls: for a server that requires it."""
 
         async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            self._clients.add(writer)
+            self._clients[writer] = asyncio.current_task()
             count = functools.partial(self.received.update, writer.get_extra_info("sockname")[:1])
             with contextlib.closing(writer), contextlib.suppress(OSError, EOFError):
                 if tls and is_postgresql:
@@ -128,7 +129,7 @@ class Host:
                     await writer.start_tls(tls)
                 responses, server = await asyncio.open_connection(LOOPBACK, port, ssl=inner_tls)
                 await asyncio.gather(_copy(reader, server, count), _copy(responses, writer))
-            self._clients.discard(writer)
+            del self._clients[writer]
 
         for address in (self.usual, self.new, self.firewalled):
             await asyncio.start_server(relay, address, port, ssl=None if is_postgresql else tls)

@@ -122,6 +122,9 @@ class Node:
 
     async def send(self, operation: str, path: str, data: Any = None, token: str | None = None) -> http.Response:
         token = self.token if token is None else token
+        headers = {"X-Vault-Token": token} if token else {"Content-Type": "application/jose+json"}
+        if data and "authorization" in data:  # Vault reads a Kerberos ticket only from the header
+            headers["Authorization"] = data["authorization"]
         try:
             return await asyncio.to_thread(
                 http.request,
@@ -129,7 +132,7 @@ class Node:
                 f"{self.url}/v1/{path}",
                 limits=http.Limits(40, 2**20),
                 body=None if data is None else json.dumps(data).encode(),
-                headers={"X-Vault-Token": token} if token else {"Content-Type": "application/jose+json"},
+                headers=headers,
                 tls=self._tls,
             )
         except http.HttpError as error:

@@ -59,6 +59,8 @@ class _Mount(integrations.Mount):
 async def _enable(node: Node, plugin: str, **settings: Any) -> str:
     kind, name = plugin.split("/")
     path = f"{name}-{secrets.token_hex(4)}"
+    if name == "kerberos":
+        settings["config"] = {"passthrough_request_headers": ["Authorization"]}
     await node.write(f"sys/{'auth' if kind == 'auth' else 'mounts'}/{path}", type=name, **settings)
     return f"auth/{path}" if kind == "auth" else path
 
@@ -85,6 +87,8 @@ async def _plugin(case: Case, cell: Cell) -> Call:
     if case.plugin == "auth/kerberos":
         servers["kdc"] = await cell.world.server("kdc", kdc.kerberos)
         os.environ.update(servers["kdc"].environment)
+        # Vault rejects the authorization data that MIT's KDC adds to a ticket.
+        servers["kdc"].run("kadmin.local", f"modprinc +no_auth_data_required {kdc.SERVICE}\n")
         servers["kdc"].kinit()
     mount = _Mount(node, await _enable(node, case.plugin), port, servers, url, overrides)
 

@@ -168,8 +168,13 @@ async def _run(directory: Path, names: list[str]) -> bool:
                 print(f"WRONG {name:28}the row did not run: {errors.exceptions[0]!r}", flush=True)
                 return False
 
-    rows = (run_row(*each) for each in enumerate(names))
-    _, *results = await asyncio.gather(_check_firewall(world), *rows)
+    # Each call to a seal starts a process within a time limit, so those rows get the processors to themselves.
+    seals = [name for name in names if name.startswith("seal/")]
+    control = asyncio.create_task(_check_firewall(world))
+    results: list[bool] = []
+    for group in ([name for name in names if name not in seals], seals):
+        results += await asyncio.gather(*(run_row(*each) for each in enumerate(group)))
+    await control
     print(f"{sum(results)} of {len(results)} rows hold", flush=True)
     return bool(results) and all(results)
 
