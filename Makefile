@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate random-migrations simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -153,6 +153,14 @@ simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rot
 random-migrations: SEEDS = 20
 random-migrations: dev ## rehearse, cut over and roll back SEEDS=20 random installations of real Vault (SEEDS=17:17 repeats seed 17)
 	@HOLDFAST_MIGRATION_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m exhaustive tests/integration/client/migration/test_random_installations.py
+
+compare-histories: SEEDS = 200
+compare-histories: dev ## run SEEDS=200 random histories of logins and tokens on Holdfast and on real Vault (root; SEEDS=17:17 repeats seed 17)
+	@HOLDFAST_HISTORY_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m slow tests/integration/differential/test_histories.py
+
+mutants-histories: SEED =
+mutants-histories: dev ## inject known login and token faults, and check that compare-histories finds each from random seeds (SEED=17 starts there)
+	@PYTHONPATH=tests $(BIN)/python -m mutants.vault_comparison $(SEED)
 
 races: dev ## send racing requests to three nodes with workers for RACE_S=600 seconds
 	@HOLDFAST_RACE_S=$(RACE_S) $(PYTEST) -s -m slow tests/integration/server/test_racing_requests.py

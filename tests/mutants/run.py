@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import compileall
+import contextlib
 import os
 import py_compile
 import queue
@@ -129,25 +130,32 @@ class Copy:
             raise InconclusiveError(f"a test timed out or could not run:\n{ran.stdout}\n{ran.stderr}")
         return failed.group(1)
 
-    def judge(self, mutant: Mutant, *, each: bool) -> Verdict:
-        """Apply a mutant, run the tests, and revert it."""
+    @contextlib.contextmanager
+    def mutated(self, mutant: Mutant) -> Iterator[None]:
+        """Apply a mutant until the block ends."""
         source = self.root / mutant.edit.file
         text = source.read_text()
         source.write_text(mutant.edit.applied(text))
-        began_s = time.monotonic()
         try:
-            caught_by = self.first_failure(mutant.tests)
-            verdict = Verdict(mutant, caught_by, named=bool(caught_by))
-            if not caught_by:
-                verdict.caught_by = self.first_failure(ALL)
-            verdict.seconds = time.monotonic() - began_s
-            if each:
-                verdict.scenes = bool(self.first_failure(SCENES))
-                verdict.simulation = bool(self.first_failure(SIMULATION))
-        except InconclusiveError as error:
-            return Verdict(mutant, "", named=False, seconds=time.monotonic() - began_s, inconclusive=str(error))
+            yield
         finally:
             source.write_text(text)
+
+    def judge(self, mutant: Mutant, *, each: bool) -> Verdict:
+        """Apply a mutant, run the tests, and revert it."""
+        began_s = time.monotonic()
+        try:
+            with self.mutated(mutant):
+                caught_by = self.first_failure(mutant.tests)
+                verdict = Verdict(mutant, caught_by, named=bool(caught_by))
+                if not caught_by:
+                    verdict.caught_by = self.first_failure(ALL)
+                verdict.seconds = time.monotonic() - began_s
+                if each:
+                    verdict.scenes = bool(self.first_failure(SCENES))
+                    verdict.simulation = bool(self.first_failure(SIMULATION))
+        except InconclusiveError as error:
+            return Verdict(mutant, "", named=False, seconds=time.monotonic() - began_s, inconclusive=str(error))
         return verdict
 
 

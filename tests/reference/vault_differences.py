@@ -12,7 +12,10 @@ engine or auth method.
 The tests in `tests/integration/differential` send the same requests to Holdfast and to Vault 1.21, and compare the
 statuses and whole responses. They accept only the rows that name fields, and such a row fails them if it no longer
 differs. They also allow added fields that are not null, other warnings, another order in lists, and other wording after
-the phrase that clients match in an error. Random and measured values are compared by type."""
+the phrase that clients match in an error. Random and measured values are compared by type.
+
+A field with a situation in parentheses comes from `make compare-histories`, which runs random sequences of logins,
+token creations, renewals and revocations on both products. There, `accepted` and `rejected` are Holdfast's outcome."""
 
 OTHER_PAGES = """\
 ## Differences on other pages
@@ -44,9 +47,8 @@ case. Vault then uses only their DNs. | Security: a mapping of either name may d
 the login. | Compatibility: the ID token alone is accepted. |
 | [JWT and certificate logins](../auth-methods/README.md) | A user's name cannot have control characters. \
 | Security: it is shown in terminals. |
-| [External groups](../concepts/identity.md#external-groups) | Renewing a JWT, OIDC, Azure or GCP token keeps the \
-memberships of the entity's last login. Vault restores those of the token's own login. \
-| Security: a former member could rejoin a group by renewing an old token. |
+| [Tokens](../concepts/tokens.md#token-roles) | `*` in `disallowed_policies` is a wildcard, and choosing a token's \
+`id` needs the root policy. | Security: a mistaken pattern still restricts, and a chosen ID may be guessable. |
 | [LDAP](../secrets-engines/ldap.md) | A library account's password is set at check-out. | Security: it is not stored. |
 | [Audit log](../operations/audit.md) | More values are hashed, and `error` is a fixed phrase. \
 | Security: no secret becomes readable. |

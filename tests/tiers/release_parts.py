@@ -34,9 +34,11 @@ PARTS = {
     "simulate-races": "make simulate-races",
     "simulate-credentials": "make simulate-credentials",
     "random-migrations": "make random-migrations",
+    "compare-histories": "make compare-histories",
     "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",
+    "mutants-histories": "make mutants-histories",
     "chaos": "make chaos",
     "soak": "make soak",
 }

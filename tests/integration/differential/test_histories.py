@@ -1,0 +1,67 @@
+"""Random histories of logins and tokens, on Holdfast and on Vault. Run more with `make compare-histories`."""
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+
+import pytest
+from support.differential.known import load_known
+from support.histories.directories import Directory, start_active_directory, start_openldap
+from support.histories.history import History, prepare
+from support.histories.judge import Judge
+from support.histories.products import Products, start_products
+from support.histories.provider import Provider, start_provider
+
+pytestmark = pytest.mark.slow
+
+_FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", "3").rpartition(":")
+SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+"""Every fourth seed uses Active Directory, which takes too long to start for CI."""
+
+RELEASE_SEEDS = range(1, 201)
+"""These seeds reach every listed difference, so a run of all of them fails if one no longer occurs."""
+
+
+@pytest.fixture(scope="module")
+def products() -> Iterator[Products]:
+    with start_products() as products:
+        prepare(products)
+        products.disconnect()
+        yield products
+
+
+@pytest.fixture(scope="module")
+def provider() -> Iterator[Provider]:
+    with start_provider() as provider:
+        yield provider
+
+
+@pytest.fixture(scope="module")
+def openldap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Directory]:
+    with start_openldap(tmp_path_factory.mktemp("slapd")) as directory:
+        yield directory
+
+
+@pytest.fixture(scope="module")
+def active_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Directory]:
+    with start_active_directory(tmp_path_factory.mktemp("samba")) as directory:
+        yield directory
+
+
+@pytest.fixture(scope="module")
+def judge() -> Iterator[Judge]:
+    judge = Judge(load_known("histories"))
+    yield judge
+    accepted = Counter(difference.field for _, difference in judge.accepted.elements())
+    print(f"\nrequests, by success: {sorted(judge.outcomes.items())}\nlisted differences: {accepted.most_common()}")
+    if judge.completed_seeds.issuperset(RELEASE_SEEDS):
+        assert not judge.unobserved()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_history_matches_vault(
+    seed: int, products: Products, provider: Provider, judge: Judge, request: pytest.FixtureRequest
+) -> None:
+    directory = request.getfixturevalue("openldap" if seed % 4 else "active_directory")
+    History(seed, products, judge).run(directory, provider)
+    judge.completed_seeds.add(seed)
