@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
+.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -161,6 +161,9 @@ compare-histories: dev ## run SEEDS=200 random histories of logins and tokens on
 mutants-histories: SEED =
 mutants-histories: dev ## inject known login and token faults, and check that compare-histories finds each from random seeds (SEED=17 starts there)
 	@PYTHONPATH=tests $(BIN)/python -m mutants.vault_comparison $(SEED)
+
+network-matrix: dev ## as root: each kind of connection on an impaired network, beside Vault (ROWS="seal audit" selects some)
+	@PYTHONPATH=tests $(BIN)/python -P -m support.network_matrix.run $(ROWS)
 
 races: dev ## send racing requests to three nodes with workers for RACE_S=600 seconds
 	@HOLDFAST_RACE_S=$(RACE_S) $(PYTEST) -s -m slow tests/integration/server/test_racing_requests.py

@@ -35,6 +35,7 @@ PARTS = {
     "simulate-credentials": "make simulate-credentials",
     "random-migrations": "make random-migrations",
     "compare-histories": "make compare-histories",
+    "network-matrix": "make network-matrix ROWS=",
     "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",
