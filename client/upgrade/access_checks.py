@@ -51,6 +51,14 @@ def ldap_group_attributes(survey: Survey) -> Findings:
             yield f"{path}: groupattr={config['groupattr']}"
 
 
+def ldap_member_names(survey: Survey) -> Findings:
+    """Find the group searches by user name, which include the default one."""
+    for path, config in _directories(survey):
+        is_by_name = not config["groupfilter"] or ".Username" in config["groupfilter"]
+        if config["groupdn"] and not config.get("use_token_groups") and is_by_name:
+            yield path
+
+
 def ldap_connections(survey: Survey) -> Findings:
     """Find the settings with which a server could not be reached, or some users could not be found."""
     engines = [f"{mount.path}config" for mount in survey.mounts("ldap", "openldap")]

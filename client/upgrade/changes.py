@@ -43,6 +43,11 @@ CHANGES: Mapping[str, Sequence[Change]] = {
             access_checks.ldap_group_attributes,
             "Groups without this attribute now apply: review their mappings and aliases.",
         ),
+        Change(
+            "LDAP letter case",
+            access_checks.ldap_member_names,
+            "Users with a capital letter in memberUid now get those groups: review their mappings and aliases.",
+        ),
         Change("LDAP searches", access_checks.ldap_connections, "Logins and connections that failed may now succeed."),
         Change(
             "OIDC UserInfo",

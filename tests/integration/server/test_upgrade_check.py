@@ -92,6 +92,7 @@ LOGINS: dict[str, dict[str, Any]] = {
 AFFECTED_LOGINS = {
     "external groups": ["apps/auth/jwt/role/plain: no groups_claim"],
     "LDAP groups": ["apps/auth/ldap/config: groupattr=memberOf"],
+    "LDAP letter case": ["apps/auth/kerberos/config/ldap", "apps/auth/ldap/config"],
     "LDAP searches": [
         "apps/auth/kerberos/config/ldap: url has a path",
         "apps/auth/kerberos/config/ldap: max_page_size",
