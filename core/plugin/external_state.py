@@ -40,6 +40,8 @@ class RotatedRecords(Generic[R]):
     """Identifies the account. A password is never given to the record of another."""
     rotated_at: Callable[[R], float] = lambda _record: 0
     """Returns when the password was set, or 0 if that is not stored."""
+    login_fields: Sequence[str] = ()
+    """For a root credential with which leases are revoked: the fields that a rotation changes."""
     adopt: Adopt[R] | None = None
     verify: Callable[[R, Deadline], Awaitable[None]] | None = None
     """Logs in with a record. Raises NothingDone or a HoldfastError."""

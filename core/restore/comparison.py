@@ -20,7 +20,7 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import BINARY_TYPE, Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import attention, deleted_connections, records
-from holdfast.core.plugin.external_state import RotatedRecords
+from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
@@ -75,6 +75,8 @@ class Comparison:
         self._retained: dict[str, MountRef] = {}
         """Where the replaced storage of a mount is retained, by its own prefix."""
         self._is_unchanged: dict[str, bool] = {}
+        self._logins: dict[str, dict[str, bytes]] = {}
+        """The replaced root credentials that an earlier restore outdated, repaired, by mount prefix and path."""
 
     async def run(self) -> None:
         """Fill `writes`. Raises only Sealed."""
@@ -86,6 +88,9 @@ class Comparison:
                     mounts[mount.prefix] = mount
             mounts |= self._restored_mounts
             await self._compare_passwords(mounts)
+            for change in (await self._open_changes(self._replaced)).values():
+                with self._tolerating_errors():
+                    await self._note_login(change)
             async for _, retained in self._load_folder(self._replaced, MOUNTS, RetainedMount):
                 mounts.setdefault(retained.mount.prefix, retained.mount)
             async for mount in paced(mounts.values()):
@@ -151,6 +156,17 @@ class Comparison:
             stored = await records.find(self._snapshot(), change.path, declared.record_type)
             change = replace(change, mount=mount, restored=fingerprint(declared, stored))
         self._add({path: msgspec.msgpack.encode(change)})
+
+    async def _note_login(self, change: ChangedPassword) -> None:
+        """Prepare a root credential for `_retain`, because no repair reaches retained storage."""
+        declared = self._plugins.find(change)
+        if declared is None or not declared.login_fields:
+            return
+        stored = await records.find(self._replaced(), change.path, declared.record_type)
+        newer = records.decoded(declared.record_type, change.newer or await self._snapshot().get(change.path))
+        if newer is not None and (stored is None or declared.account(stored) == declared.account(newer)):
+            repaired = msgspec.msgpack.encode(with_fields(stored, newer, *declared.login_fields))
+            self._logins.setdefault(change.mount.prefix, {})[change.folder + change.name] = repaired
 
     async def _open_changes(self, state: Begin) -> dict[str, ChangedPassword]:
         changes = {}
@@ -234,6 +250,7 @@ class Comparison:
         if mount.prefix in self._restored_mounts:
             retained = replace(mount, prefix=f"{PREFIX}/{COPIES}/{UUID(bytes=self._random_bytes(16), version=4)}")
         local, own = await _read_mount(self._replaced, mount)
+        own |= self._logins.get(mount.prefix, {})
         note = {f"{PREFIX}/{MOUNTS}/{retained.uuid}": msgspec.msgpack.encode(RetainedMount(mount=retained))}
         self._add(_below(local_path(retained.prefix), local) | _below(retained.prefix, own) | note)
         self._retained[mount.prefix] = retained

@@ -12,6 +12,7 @@ from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.aws.records import CONFIG, ROOT, RootConfig
 
 _PATH = f"{CONFIG}/{ROOT}"
+_KEY_FIELDS = "access_key", "secret_key", "changing", "retired", "retired_secret"
 
 
 async def find_server(_context: LeaseContext, view: StorageView) -> str:
@@ -23,7 +24,7 @@ async def find_server(_context: LeaseContext, view: StorageView) -> str:
 async def _adopt(
     ctx: HandlerContext, view: StorageView, _name: str, stored: RootConfig | None, newer: RootConfig
 ) -> None:
-    save(view, _PATH, with_fields(stored, newer, "access_key", "secret_key", "changing", "retired", "retired_secret"))
+    save(view, _PATH, with_fields(stored, newer, *_KEY_FIELDS))
     if newer.changing or newer.retired:
         view.put(due_at(ctx.now.timestamp() + LATE_S, CONFIG, ROOT), b"")
 
@@ -35,5 +36,6 @@ ROOT_KEY = RotatedRecords(
     password=lambda root: root.access_key,
     pending=lambda root: str(root.changing or ""),
     account=lambda root: root.iam_endpoint,
+    login_fields=_KEY_FIELDS,
     adopt=_adopt,
 )

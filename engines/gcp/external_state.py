@@ -27,6 +27,7 @@ def _accounts(folder: str) -> RotatedRecords[Account]:
     )
 
 
+_KEY_FIELDS = "credentials", "previous", "propagated_at"
 _ROOT_KEY = RotatedRecords(
     path=CONFIG,
     record_type=Config,
@@ -34,7 +35,8 @@ _ROOT_KEY = RotatedRecords(
     password=lambda config: config.credentials.private_key,
     account=lambda config: config.credentials.client_email,
     rotated_at=lambda config: config.propagated_at,
-    adopt=adopt_fields(CONFIG, "credentials", "previous", "propagated_at"),
+    login_fields=_KEY_FIELDS,
+    adopt=adopt_fields(CONFIG, *_KEY_FIELDS),
 )
 
 EXTERNAL_STATE = ExternalState(

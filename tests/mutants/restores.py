@@ -16,13 +16,23 @@ MUTANTS = (
     Mutant(
         "restore_revokes_at_another_server",
         "a revocation succeeds at the snapshot's server, and the credential still works",
-        Edit(_COMPARISON, "Comparison._snapshot_can_revoke", "server is None", "True"),
+        Edit(
+            _COMPARISON,
+            "Comparison._snapshot_can_revoke",
+            "server = await find_server(context, self._replaced().view(mount.prefix))",
+            "server = None",
+        ),
         (f"{_TEST}later_credential_is_reported_until_it_is_revoked",),
     ),
     Mutant(
         "restore_forgets_earlier_findings",
         "a second restore takes an outdated password for the current one",
-        Edit(_COMPARISON, "Comparison._compare_passwords", "await self._open_changes(self._replaced)", "{}"),
+        Edit(
+            _COMPARISON,
+            "Comparison._compare_passwords",
+            "await self._accounts(self._replaced, mounts) | await self._open_changes(self._replaced)",
+            "await self._accounts(self._replaced, mounts)",
+        ),
         (f"{_TEST}return_to_the_safety_copy_leaves_nothing_to_repair",),
     ),
 )

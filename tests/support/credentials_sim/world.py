@@ -57,6 +57,8 @@ class World(BaseWorld):
         vault_mode = self.chance(0.5)
         self.trace.add(f"Vault mode: {vault_mode}")
         await self.primary.request("update", "sys/config/vault-mode", {"enabled": vault_mode})
+        # A snapshot whose keys were dropped would need a forced restore.
+        await self.primary.request("update", "sys/rotate/config", {"keep_terms": 100})
         for site, mode in ((self.standby, "dr"), (self.secondary, "performance")):
             path = f"sys/replication/{mode}"
             await self.primary.request("update", f"{path}/primary/enable")

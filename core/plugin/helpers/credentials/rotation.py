@@ -256,9 +256,10 @@ class RootRotation(Generic[R]):
         self, account: Callable[[R], str], verify: Callable[[R, Deadline], Awaitable[None]], api_path: str = ""
     ) -> RotatedRecords[R]:
         """Describe the root credentials for a restore. api_path: as for `attention`."""
+        fields = "password", "next_password"
 
         async def adopt(ctx: HandlerContext, view: StorageView, name: str, stored: R | None, newer: R) -> None:
-            self.adopt(view, name, with_fields(stored, newer, "password", "next_password"), ctx.now.timestamp())
+            self.adopt(view, name, with_fields(stored, newer, *fields), ctx.now.timestamp())
 
         return RotatedRecords(
             path=f"{self.folder}/",
@@ -267,6 +268,7 @@ class RootRotation(Generic[R]):
             password=lambda config: config.password,
             pending=lambda config: config.next_password,
             account=account,
+            login_fields=fields,
             adopt=adopt,
             verify=verify,
         )

@@ -194,6 +194,21 @@ def test_deleting_a_namespace_revokes_the_leases_of_its_retained_mount() -> None
     run(test)
 
 
+def test_mount_is_retained_with_the_root_password_that_an_earlier_restore_found() -> None:
+    async def test(servers: Servers, without_mount: bytes, site: Site) -> None:
+        await site.write("sys/mounts/later", type="database")
+        await connect(site, "later", "second")
+        before_rotation = await save(site)
+        await site.write("later/rotate-root/main")
+        login = await issue(site, "later")
+        await restore(site, before_rotation)
+        await restore(site, without_mount)
+        await repair(site)
+        assert not servers.accept(login)
+
+    run(test)
+
+
 def test_static_role_of_a_disabled_mount_is_rotated() -> None:
     async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
         await site.write("db/rotate-role/app")
