@@ -7,8 +7,9 @@ from collections.abc import Iterator
 import pytest
 from support.differential.known import load_known
 from support.histories.directories import Directory, start_active_directory, start_openldap
+from support.histories.entities import Entities
 from support.histories.history import History, prepare
-from support.histories.judge import Judge
+from support.histories.judge import Diverged, Judge
 from support.histories.products import Products, start_products
 from support.histories.provider import Provider, start_provider
 
@@ -19,7 +20,7 @@ SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
 """Every fourth seed uses Active Directory, which takes too long to start for CI."""
 
 RELEASE_SEEDS = range(1, 201)
-"""These seeds reach every listed difference, so a run of all of them fails if one no longer occurs."""
+"""With these seeds the module reaches every listed difference, so it then fails if one no longer occurs."""
 
 
 @pytest.fixture(scope="module")
@@ -65,3 +66,29 @@ def test_history_matches_vault(
     directory = request.getfixturevalue("openldap" if seed % 4 else "active_directory")
     History(seed, products, judge).run(directory, provider)
     judge.completed_seeds.add(seed)
+
+
+def test_only_vault_keeps_a_group_that_logins_named_twice(products: Products, provider: Provider, judge: Judge) -> None:
+    """Few random histories reach this listed difference."""
+    entities = Entities(products, judge)
+    products.write("sys/auth/twice", type="jwt")
+    products.write("auth/twice/config", oidc_discovery_url=provider.url)
+    products.write(
+        "auth/twice/role/a", role_type="jwt", user_claim="sub", groups_claim="groups", bound_audiences="post"
+    )
+    accessor = products.require("GET", "sys/auth/twice").field("data", "accessor")
+    entities.groups["twice"] = products.write("identity/group", name="twice", type="external").field("data", "id")
+    products.write("identity/group-alias", name="dev", mount_accessor=accessor, canonical_id=entities.groups["twice"])
+
+    def log_in(*groups: str) -> None:
+        provider.set_claims("ada", id_token={"groups": groups}, userinfo={})
+        responses = products.write("auth/twice/login", role="a", jwt=provider.issue_id_token("ada"))
+        entity = responses.field("auth", "entity_id")
+        entities.pair("POST auth/twice/login", entity, ())
+        entities.compare_memberships("POST auth/twice/login", entity, ())
+
+    for _ in range(2):
+        log_in("dev", "dev")
+    with pytest.raises(Diverged):
+        log_in()
+    log_in()

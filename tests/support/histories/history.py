@@ -131,7 +131,9 @@ class History:
         self._products.note(path, body, "by", parent or "root")
         responses = self._products.send("POST", path, body, token=parent.id if parent else None)
         is_root = _vaults_auth(responses).get("token_policies") == ["root"]
-        attempt = Attempt(f"POST {path}", responses, situations({"root policy": is_root}), lambda: ("created token",))
+        is_mixed = held == ["root"] and parent.properties.get("identity_policies")
+        step = situations({"root policy": is_root, "root token with identity policies": is_mixed})
+        attempt = Attempt(f"POST {path}", responses, step, lambda: ("created token",))
         self._observer.compare_issue("creation", attempt)
 
     def _renew(self) -> None:
@@ -207,7 +209,8 @@ class History:
         policies = self._dice.policies()
         match self._dice.randrange(4):
             case 0:
-                self._products.write(f"identity/group/name/{name}", type="external", policies=policies)
+                # Vault rejects this after a renewal has made a deleted entity a member again.
+                self._products.configure(f"identity/group/name/{name}", {"type": "external", "policies": policies})
             case 1:
                 self._products.delete(f"identity/group/name/{name}")
                 del self._entities.groups[name]

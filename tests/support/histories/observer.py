@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from support.differential.comparison import Response
 from support.histories.dice import ADDRESSES
 from support.histories.entities import Entities
 from support.histories.judge import Diverged, Judge, Situations, situations
@@ -133,7 +134,10 @@ class Observer:
             responses = self._products.send("GET", "auth/token/lookup-self", token=token.id)
             if any(map(succeeded, responses)):
                 return responses
-        return self._products.send("POST", "auth/token/lookup", {"token": token.id})
+        responses = self._products.send("POST", "auth/token/lookup", {"token": token.id})
+        if succeeded(responses.vault) and responses.vault.body["data"]["num_uses"] < 0:
+            return responses._replace(vault=Response(403, None))  # Vault deletes a used-up token in the background
+        return responses
 
     def _compare_fields(self, request: str, responses: Pair, section: str, token: Token, step: Situations) -> None:
         ours, theirs = responses.map(lambda response: response.body[section])

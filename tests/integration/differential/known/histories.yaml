@@ -14,8 +14,8 @@
 - requests: ["* auth/*"]
   fields: [groups (repeated group)]
   difference: >
-    An entity leaves an external group at the first login without it. If an earlier login named the group twice, Vault
-    needs two.
+    An entity leaves an external group at the first login without it. If earlier logins named the group twice, Vault
+    needs more than one.
   reason: "Security: a former member would keep the group's policies."
 - requests: [POST auth/token/renew*]
   fields: [orphan (as in a lookup), token_type (as in a lookup)]
@@ -27,6 +27,10 @@
   fields: [alias (username_as_alias)]
   difference: With `username_as_alias` and a custom `userfilter`, the alias is the typed name. Vault uses the entry's `userattr`.
   reason: "Compatibility: existing aliases and policy templates have that name. Turn the setting off to use `userattr`."
+- requests: [POST auth/token/create*]
+  fields: [accepted (root token with identity policies)]
+  difference: A root token whose entity has policies can create any token. Vault treats it as lacking `sudo` there.
+  reason: "Safety: attaching a policy to an entity must not take rights from a root token."
 - requests: [POST auth/token/renew-self]
   fields: [accepted (last use)]
   difference: A renewal with a token's last use succeeds instead of failing. The token ends in both products.
