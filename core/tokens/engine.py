@@ -98,7 +98,8 @@ async def apply_auth_method_limits(
     if login.groups is not None and entry.entity_id:
         await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
     if ctx.vault_mode:
-        ttl_s, _ = initial_ttl(login, mount, system_s, ctx.default_ttl_s)
+        unlimited = msgspec.structs.replace(login, explicit_max_ttl_s=0)  # the token has its own
+        ttl_s, _ = initial_ttl(unlimited, mount, system_s, ctx.default_ttl_s)
         return msgspec.structs.replace(entry, ttl_s=ttl_s, **bounds(login, mount, system_s))
     networks = common(entry.bound_cidrs, login.bound_cidrs)
     if networks is None:

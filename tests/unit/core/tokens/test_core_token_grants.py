@@ -6,6 +6,7 @@ from typing import Any, NamedTuple
 import pytest
 from support.core_node import CoreNode
 
+from holdfast.auth.userpass import UserpassMethod
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 HOUR = 3600
@@ -115,3 +116,13 @@ def test_token_for_another_namespace_inherits_cidrs_in_vault_mode() -> None:
         assert entry["bound_cidrs"] == NETWORK
 
     asyncio.run(main())
+
+
+@pytest.mark.vault_mode(True)
+async def test_renewal_ignores_a_later_explicit_maximum_in_vault_mode() -> None:
+    node = await CoreNode(methods=[UserpassMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    await node.ask("update", "auth/userpass/users/ada", {"password": "correct-horse", "token_ttl": "9h"})
+    token = await node.token_by("auth/userpass/login/ada", {"password": "correct-horse"}, token="")
+    await node.ask("update", "auth/userpass/users/ada", {"token_explicit_max_ttl": "5h"})
+    assert (await node.auth("auth/token/renew-self", token=token))["lease_duration"] == 9 * HOUR
