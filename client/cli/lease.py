@@ -96,8 +96,8 @@ def revoke(app: App, lease_id: str, prefix: bool, force: bool, sync: bool, local
     with app.client() as client:
         try:
             response = client.logical.write(call, data)
-        except InvalidArgument as error:
-            if error.field != "local" or not data.pop("local", False):
+        except InvalidArgument:
+            if not data.pop("local", False):
                 raise
             response = client.logical.write(call, data)  # releases up to 0.5.0 lack the parameter
     tokens = (response.data or {}).get("revoked")
