@@ -12,13 +12,18 @@ MUTANTS = (
     Mutant(
         "fallbacks_follow_a_rejection",
         "tokens renew unchecked once the mount's credentials are invalid",
-        Edit("core/outbound/fallbacks.py", "_Check.__exit__", "Unreachable", "(Unreachable, Rejected)"),
+        Edit("core/outbound/fallbacks.py", "_Check.__exit__", "self.fallback.report_end()", "return True"),
         _outages("only_an_outage_starts_a_fallback"),
     ),
     Mutant(
         "fallbacks_follow_the_breaker_of_a_sibling",
         "revoked certificates log in while another CA's responder on the same host hangs",
-        Edit("core/outbound/attempts.py", "Attempt.__enter__", "caller.lane_key", "caller.lane_key._replace(name='')"),
+        Edit(
+            "core/outbound/attempts.py",
+            "Attempt.__enter__",
+            "destinations.begin(caller.lane_key, caller.mount_path, self._address)",
+            "destinations.begin(caller.lane_key._replace(name=''), caller.mount_path, self._address)",
+        ),
         _outages("hanging_sibling_on_the_same_host_starts_no_fallback"),
     ),
     Mutant(
