@@ -437,7 +437,8 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     except ValueError as error:
         problems.append(("shutdown_delay", str(error)))
     try:
-        outbound_proxy(config)
+        if config.outbound_proxy is not None:
+            outbound_proxy(config)
     except ValueError as error:
         problems.append(("outbound_proxy", str(error)))
     if not LOG_TAIL_MIN <= config.raft.log_tail <= LOG_TAIL_MAX:

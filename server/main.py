@@ -56,8 +56,8 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
       holdfastd config convert vault.hcl --output node.yaml
       holdfastd dev
     """
-    proxy.export(None)  # no command uses a proxy from the environment
     if context.invoked_subcommand is not None:
+        proxy.export(None)  # only a node's configuration can select the proxy variables
         if config is not None or check_config:
             raise click.UsageError(f"--config and --check-config cannot be used with '{context.invoked_subcommand}'.")
         return
@@ -318,7 +318,11 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
 
     if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):
         warnings.append("HTTPS_PROXY is ignored: set outbound_proxy or vault_mode in the configuration file")
-    proxy.export(outbound_proxy(config))
+    try:
+        proxy.export(outbound_proxy(config))
+    except ValueError as error:  # a variable that is meant for other programs must not stop the node
+        warnings.append(f"no proxy is used, because of {error}")
+        proxy.export(None)
     route_urllib3()
     NODE_NAMES.persist_in(Path(config.data_dir) / "node-addresses.json")
     insecure.export(forbid=config.insecure_settings == "forbid")

@@ -71,6 +71,11 @@ CHANGES: Mapping[str, Sequence[Change]] = {
             in_vault_mode(checks.policies("mixed_case")),
             "These rules no longer need a grant of the lowercase path: remove those that must not apply.",
         ),
+        Change(
+            "proxy variables",
+            checks.settings("proxy_variables"),
+            "HTTPS_PROXY, HTTP_PROXY and NO_PROXY now take effect: check the environment of the node's service.",
+        ),
         Change("names and timeouts", _DEPLOYMENT),
         Change("sys/capabilities", _CLIENTS),
         Change(

@@ -36,6 +36,7 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
         "node_id": config.node_id,
         "cluster_address": config.cluster.advertise,
         "audit": _audit_problems(config, file, devices),
+        "proxy_variables": ["vault_mode"] if config.vault_mode and config.outbound_proxy is None else [],
         **settings,
     }
 

@@ -12,13 +12,27 @@ from holdfast.server import main
 from holdfast.server.config import ProxySettings
 
 URL = "http://127.0.0.1:3128"
+INHERITED = "http://127.0.0.1:1"
 
 
-@pytest.mark.parametrize("settings", [None, ProxySettings(url=URL, no_proxy=("corp.example",))])
-def test_a_node_runs_with_the_configured_proxy_only(settings: ProxySettings | None, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("settings", "has_vault_mode", "variable", "expected"),
+    [
+        (None, False, INHERITED, None),
+        (None, True, INHERITED, Proxy(INHERITED, (), "")),
+        (None, True, "socks5://127.0.0.1:1", None),
+        (ProxySettings(url=URL, no_proxy=("corp.example",)), True, INHERITED, Proxy(URL, ("corp.example",))),
+    ],
+)
+def test_configuration_selects_the_proxy(
+    settings: ProxySettings | None, has_vault_mode: bool, variable: str, expected: Proxy | None, tmp_path: Path
+) -> None:
+    config = mock.Mock(outbound_proxy=settings, vault_mode=has_vault_mode, data_dir=str(tmp_path))
     with (
-        mock.patch.dict(os.environ, HTTPS_PROXY="http://127.0.0.1:1", https_proxy="http://127.0.0.1:1"),
-        mock.patch.object(main, "_load", return_value=mock.Mock(outbound_proxy=settings, vault_mode=False)),
+        mock.patch.dict(os.environ, {"HTTPS_PROXY": variable}, clear=True),
+        mock.patch.object(main, "_load", return_value=config),
+        mock.patch("holdfast.common.network.libraries.route_urllib3"),
+        mock.patch("holdfast.common.network.resolver.Resolver.persist_in"),
         mock.patch.object(main, "_prepare_process"),
         mock.patch.object(main, "_log_config"),
         mock.patch("msgspec.structs.replace", lambda config, **_: config),
@@ -28,5 +42,5 @@ def test_a_node_runs_with_the_configured_proxy_only(settings: ProxySettings | No
         mock.patch("holdfast.server.event_loop.run_loop", return_value=0),
     ):
         assert CliRunner().invoke(main.cli, ["--config", str(tmp_path / "node.yaml")]).exit_code == 0
-        assert node_proxy() == (settings and Proxy(URL, ("corp.example",)))
-        assert (os.environ.get("https_proxy"), os.environ.get("HTTPS_PROXY")) == (settings and URL, None)
+        assert node_proxy() == expected
+        assert (os.environ.get("https_proxy"), os.environ.get("HTTPS_PROXY")) == (expected and expected.url, None)
