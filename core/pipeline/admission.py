@@ -281,7 +281,7 @@ class Admission:
             route = self._routed(target)
         except HoldfastError:
             return target  # `route` reports it, if the caller is authorized
-        place = await locate_credential(txn, route, target.namespace_path, token.scope, self.runtime.now())
+        place = await locate_credential(txn, route, target.namespace_path, token, self.policy, self.runtime.now())
         if place.scope == target.namespace_path.scope:
             return target
         namespaces = await stored_namespaces(txn)

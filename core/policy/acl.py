@@ -281,6 +281,11 @@ class Acl:
             for pattern, granted in self.merged_rules().items()
         )
 
+    def first_segments(self) -> frozenset[str] | None:
+        """Return the segments with which a granted path can begin, or None if a pattern has a wildcard there."""
+        roots = [part.roots for part in self._parts if part.roots is not None]
+        return frozenset[str]().union(*roots) if len(roots) == len(self._parts) else None
+
     def merged_rules(self) -> dict[str, MergedRules]:
         """Return the merged rules of all policies, by pattern."""
         merged = _by_pattern(pair for part in self._parts for pair in part.granted.items())

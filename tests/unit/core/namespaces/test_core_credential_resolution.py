@@ -339,3 +339,33 @@ async def test_every_route_that_names_a_credential_resolves_it() -> None:
         "identity/",  # ID tokens
     )
     assert {path for path in naming if not path.startswith(exceptions)} == {r.replace("...", "") for r in ROUTES}
+
+
+@pytest.mark.parametrize("pattern", ["secret/*", "team/secret/*", "+/secret/*"])
+async def test_caller_without_the_right_anywhere_causes_no_search(pattern: str) -> None:
+    """A search would find the credential, and so report the lock."""
+    node = await create_node()
+    caller = await create_caller(node, "", pattern)
+    texts = {route: (await issue_for(node, route))[1] for route, name in ROUTES.items() if name != "token"}
+    await node.ask("update", "sys/namespaces/api-lock/lock/team")
+    for route, text in texts.items():
+        assert (await send(node, "http", caller, "", route, text)).status == 403, route
+
+
+@pytest.mark.parametrize(
+    ("own", "named", "pattern"),
+    [
+        ("", "", "team/web/auth/token/revoke-accessor"),
+        ("", "", "+/+/auth/*"),
+        ("", "", "te*"),
+        ("", "teams/", "team/web/*"),
+        ("team/", "team/", "web/*"),
+        ("team/web/", "team/web/", "auth/*"),
+    ],
+)
+async def test_right_in_one_namespace_allows_the_search(own: str, named: str, pattern: str) -> None:
+    node = await create_node()
+    credential = await issue(node, "service", "team/web/")
+    caller = await create_caller(node, own, pattern)
+    await send(node, "http", caller, named, "auth/token/revoke-accessor", credential.accessor)
+    assert not await credential.works()
