@@ -61,8 +61,8 @@ class Method(abc.ABC):
         parameters = self._dice.login_parameters()
         if self._products.configure(path, settings | parameters):
             self.has_service_limits |= bool(parameters.get("token_period") or parameters.get("token_num_uses"))
-        else:
-            self._products.write(path, **settings)
+        elif not self._products.configure(path, settings):  # a stored period exceeds the mount's new maximum
+            self._products.write(path, **settings, token_period=0)
 
     def _post_login(self, path: str, **body: Any) -> Pair:
         self._products.note(path, body)
