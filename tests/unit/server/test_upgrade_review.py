@@ -65,6 +65,7 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
         api_addr = "http://127.0.0.1:1"
         cluster_addr = "https://127.0.0.1:2"
         max_lease_ttl = "9000h"
+        vault_mode = true
         storage "raft" {{ path = "{tmp_path}/data" node_id = "n1" }}
         listener "tcp" {{
           address = "127.0.0.1:1"
@@ -80,6 +81,7 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
         "node_id": "n1",
         "cluster_address": "127.0.0.1:2",
         "audit": {"file/": "", "vault/": ""},
+        "proxy_variables": ["vault_mode"],
         "default_ttl": ["max_lease_ttl"],
         "transit_seals": ["seal transit"],
         "public_metrics": ["listener 127.0.0.1:1"],
