@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from holdfast.proto.errors import FailedPrecondition
 
 GROUPS_MAX = 3000
-"""The maximum number of entries that a group search may find."""
+"""The maximum number of entries that a group search may find, and of values that are read in ranges."""
 
 _TRUNCATED = ("sizeLimitExceeded", "timeLimitExceeded")
 """The results for which ldap3 returns some of the entries instead of raising an error."""
@@ -20,6 +20,8 @@ _PAGED_RESULTS = "1.2.840.113556.1.4.319"
 """The OID of the paging control (RFC 2696)."""
 
 _SIDS_PER_SEARCH = 100
+
+_RANGED_NAME = re.compile(r"(.+);range=(\d+)-(\d+|\*)")
 
 _ATTRIBUTE_VALUE = r" *+([A-Za-z][\w-]*+) *+= *+((?:\\.|[^\\,+])*+)"
 _DN = re.compile(f"{_ATTRIBUTE_VALUE}(?:[,+]{_ATTRIBUTE_VALUE})*")
@@ -45,10 +47,10 @@ def search_groups(
     entries = _search_in_pages(connection, search, page_size) if page_size > 0 else _search_once(connection, search)
     groups = []
     for entry in entries:
-        values = _values(entry, attribute)
+        values = _all_values(connection, entry, attribute)
         groups += [value.decode(errors="replace") for value in values]
         # Vault sees the attribute only in the server's letter case, and a mapping may rely on either name.
-        is_named = bool(values) and attribute in list(entry["raw_attributes"])
+        is_named = bool(values) and any(name.partition(";range=")[0] == attribute for name in entry["raw_attributes"])
         if not is_named and not _is_same_dn(entry["dn"], user_dn):
             groups.append(str(entry["dn"]))
     return groups
@@ -87,7 +89,7 @@ def token_groups(connection: Any, dn: str) -> list[str]:
     from ldap3.utils.conv import escape_bytes
 
     connection.search(dn, "(objectClass=*)", "BASE", attributes=["tokenGroups"])
-    sids = [sid for entry in _entries(connection) for sid in _values(entry, "tokenGroups")]
+    sids = [sid for entry in _entries(connection) for sid in _all_values(connection, entry, "tokenGroups")]
     domain = domain_of(dn)
     groups = []
     for start in range(0, len(sids), _SIDS_PER_SEARCH):
@@ -152,5 +154,39 @@ def _entries(connection: Any) -> Iterator[Mapping[str, Any]]:
     return (entry for entry in connection.response or () if entry.get("type") == "searchResEntry")
 
 
-def _values(entry: Mapping[str, Any], attribute: str) -> Sequence[bytes]:
-    return entry["raw_attributes"].get(attribute) or ()
+class _Range(NamedTuple):
+    start: int
+    values: Sequence[bytes]
+    is_last: bool
+
+
+def _find_range(entries: Iterable[Mapping[str, Any]], attribute: str) -> _Range | None:
+    for entry in entries:
+        for name, values in entry["raw_attributes"].items():
+            if (match := _RANGED_NAME.fullmatch(name.lower())) and match[1] == attribute.lower():
+                return _Range(int(match[2]), values or (), is_last=match[3] == "*")
+    return None
+
+
+def _all_values(connection: Any, entry: Mapping[str, Any], attribute: str) -> Sequence[bytes]:
+    """Return an attribute's values. Active Directory sends 1,500 at a time, under a name like memberOf;range=0-1499.
+
+    ldap3's `auto_range` is not used, because it has no limit and does not report a missing range.
+    """
+    part = _find_range([entry], attribute)
+    if part is None:
+        return entry["raw_attributes"].get(attribute) or ()
+    connection.empty_attributes = False  # otherwise ldap3 raises KeyError for a requested range
+    values: list[bytes] = []
+    while part is not None and part.start == len(values) and part.start + len(part.values) <= GROUPS_MAX:
+        values += part.values
+        if part.is_last:
+            return values
+        if not part.values:
+            break
+        connection.search(entry["dn"], "(objectClass=*)", "BASE", attributes=[f"{attribute};range={len(values)}-*"])
+        part = _find_range(_entries(connection), attribute)
+    raise FailedPrecondition(
+        f"only some of the user's groups could be read, because {attribute} has over {GROUPS_MAX:,} values or the LDAP"
+        " server omitted some: retry, or ask an operator for a groupfilter that finds the groups' own entries"
+    )

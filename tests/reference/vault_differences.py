@@ -43,6 +43,8 @@ credentials are not sent to another server. | Security: the right to write a con
 | Security: Vault ignores its restrictions there. |
 | [LDAP login](../auth-methods/ldap.md) | `groupattr` names groups even if the server spells it in another letter \
 case. Vault then uses only their DNs. | Security: a mapping of either name may deny access. |
+| [LDAP login](../auth-methods/ldap.md) | Values of `groupattr` that Active Directory returns in ranges are read, and \
+more than 3,000 fail the login. Vault ignores them all. | Security: a group's policy may deny access. |
 | [OIDC login](../auth-methods/jwt.md) | `claim_mappings` skips a list or object that only UserInfo has. Vault rejects \
 the login. | Compatibility: the ID token alone is accepted. |
 | [JWT and certificate logins](../auth-methods/README.md) | A user's name cannot have control characters. \

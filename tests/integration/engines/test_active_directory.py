@@ -13,6 +13,7 @@ from support.node.leases import count_lease_records
 from support.samba import DOMAIN, PASSWORD, USERS, Samba, samba
 from support.vault_server import vault_server
 
+from holdfast.auth.common import ldap_groups
 from holdfast.auth.ldap import LdapMethod
 from holdfast.engines.ldap import LdapEngine
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied, Unauthenticated
@@ -230,3 +231,47 @@ async def test_a_principal_name_does_not_log_in_as_the_owner_of_that_account_nam
         else:
             with pytest.raises(Unauthenticated):
                 await login(node, f"shared-{owner}")
+
+
+def limit_ranges(monkeypatch: pytest.MonkeyPatch, size: int, *, skipped: int = 0) -> None:
+    """Make Samba return memberOf in ranges, which Windows does on its own. skipped: the gap between ranges."""
+    search = ldap3.Connection.search
+
+    def search_range(connection: ldap3.Connection, *args: Any, attributes: list[str], **options: Any) -> Any:
+        name, _, bounds = attributes[0].partition(";range=")
+        if name.lower() == "memberof":
+            start = int(bounds.removesuffix("-*")) + skipped if bounds else 0
+            attributes = [f"{name};range={start}-{start + size - 1}"]
+            if not bounds:  # ldap3 can add empty attributes only if the request is unchanged
+                with monkeypatch.context() as patch:
+                    patch.setattr(connection, "empty_attributes", False)
+                    return search(connection, *args, attributes=attributes, **options)
+        return search(connection, *args, attributes=attributes, **options)
+
+    monkeypatch.setattr(ldap3.Connection, "search", search_range)
+
+
+@pytest.mark.parametrize(("size", "attribute"), [(1, "memberOf"), (2, "memberof"), (3, "memberOf")])
+async def test_all_ranges_of_member_of_are_read(
+    domain: Domain, monkeypatch: pytest.MonkeyPatch, size: int, attribute: str
+) -> None:
+    groups = sorted(domain.add_group() for _ in range(3))
+    node = await domain.method(groupdn=USERS, groupfilter=_BY_ACCOUNT_NAME, groupattr=attribute)
+    for group in groups:
+        await node.ask("update", f"auth/ldap/groups/{group}", {"policies": group})
+    limit_ranges(monkeypatch, size)
+    auth = await login(node, domain.add_user(*groups))
+    assert auth["policies"] == ["default", *groups]
+    await node.auth("auth/token/renew-self", token=auth["client_token"])
+
+
+@pytest.mark.parametrize(("skipped", "groups_max"), [(1, 3), (0, 2)], ids=["gap", "too-many"])
+async def test_incomplete_ranges_of_member_of_fail_the_login(
+    domain: Domain, monkeypatch: pytest.MonkeyPatch, skipped: int, groups_max: int
+) -> None:
+    user = domain.add_user(*(domain.add_group() for _ in range(3)))
+    node = await domain.method(groupdn=USERS, groupfilter=_BY_ACCOUNT_NAME, groupattr="memberOf")
+    limit_ranges(monkeypatch, 1, skipped=skipped)
+    monkeypatch.setattr(ldap_groups, "GROUPS_MAX", groups_max)
+    with pytest.raises(FailedPrecondition, match="only some"):
+        await login(node, user)
