@@ -13,6 +13,7 @@ from holdfast.auth.common.jwt_claims import Role, claim
 from holdfast.auth.common.jwt_keys import Config
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.jwt.browser import json_object
+from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unreachable
@@ -71,7 +72,8 @@ async def _fetch_claims(
     url = key_source.check_discovered_url(str(url), config.discovery_url)
     if not (access_token.isascii() and access_token.isprintable()):
         raise LoginRejected("the access token is malformed")
-    body = await ctx.compute(_request, url, config.ca_pem, access_token)
+    with in_lane("userinfo"):  # it may hang while the token endpoint on its host responds
+        body = await ctx.compute(_request, url, config.ca_pem, access_token)
     user_claims: Mapping[str, Any] = json_object(body)
     if not user_claims and body.count(b".") == 2:  # a signed response
         user_claims = await key_source.verified_claims(ctx, view, config, body.decode(errors="replace").strip())

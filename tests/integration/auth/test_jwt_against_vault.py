@@ -15,6 +15,7 @@ from support.vault_server import VaultServer, vault_server
 
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.jwt.browser import COMMAND_URI
+from holdfast.core.outbound.breaker import FAILURES_TO_OPEN
 from holdfast.proto.errors import Unauthenticated
 
 pytestmark = [pytest.mark.both_modes, pytest.mark.usefixtures("vault_mode")]
@@ -163,6 +164,31 @@ async def test_unusable_userinfo_is_ignored(vault: VaultServer, provider: Issuer
         assert await browser_logins(vault, provider, MAPS_EMAIL) == [expected] * 2
     assert "fallback_in_use" in [event["event"] for event in events]
     assert await browser_logins(vault, provider, {"groups_claim": "groups"}) == [{}, {}]
+    assert await browser_logins(vault, provider, {"bound_claims": {"email": PROFILE["email"]}}) == [{}, {}]
+
+
+async def test_token_endpoint_does_not_close_the_breaker_of_userinfo(
+    vault: VaultServer, provider: Issuer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    respond = provider.respond
+
+    def disconnect_userinfo(path: str, authorization: str, body: bytes) -> tuple[int, str, bytes]:
+        if path == "/userinfo":
+            raise TimeoutError  # the server closes the connection
+        return respond(path, authorization, body)
+
+    monkeypatch.setattr(provider, "respond", disconnect_userinfo)
+    provider.userinfo = PROFILE
+    pair = await mounted(vault, provider, **CLIENT)
+    await pair.write("role/web", user_claim="sub", role_type="oidc", allowed_redirect_uris=COMMAND_URI, **MAPS_EMAIL)
+    request = {"role": "web", "redirect_uri": COMMAND_URI}
+    with capture_logs() as events:
+        for _ in range(FAILURES_TO_OPEN):
+            pending = await pair.node.ask("update", f"{pair.mount}/oidc/auth_url", request, token="")
+            query = parse_qs(urlsplit(pending["auth_url"]).query)
+            provider.id_token = signed(provider, nonce=query["nonce"][0])
+            await pair.node.auth(f"{pair.mount}/oidc/callback", {"state": query["state"][0], "code": "any"}, token="")
+    assert "circuit_breaker_open" in [event["event"] for event in events]
 
 
 @pytest.mark.mode_difference("OIDC UserInfo")
