@@ -26,7 +26,7 @@ from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import Revocation
 from holdfast.engines.database.driver_parameters import REDIS, parse_settings
 from holdfast.engines.database.records import Config
-from holdfast.engines.database.redis_nodes import Address, Node, includes_issuer, may_be_elsewhere
+from holdfast.engines.database.redis_nodes import NODES_MAX, Address, Node, includes_issuer, may_be_elsewhere
 from holdfast.engines.database.tls import load_client_certificate
 from holdfast.engines.database.users import NewUser
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable, Unreachable
@@ -47,9 +47,6 @@ requests it, so only the server can remember whether its file may contain one of
 """
 
 _CONNECTION_LOST = "the connection to the database was lost: check that the server is healthy"
-
-_NODES_MAX = 32
-"""The number of other nodes that one revocation asks."""
 
 _Deleted = deque[tuple[str, str]]
 """The address and name of recently deleted users. It explains why a repeated revocation finds no user."""
@@ -135,15 +132,23 @@ class _Connection(redis.Connection):
     """A connection with Holdfast's TLS context. redis-py's own would trust the system's CAs in addition to ca_cert."""
 
     context: ssl.SSLContext | None = None
+    configured_host = ""
+    """A replica's certificate may name this host instead, because INFO usually lists only a numeric address."""
     peer: Address = ("", 0)
     """The server's numeric address."""
 
     def _connect(self) -> socket.socket:
+        if self.host != self.configured_host:
+            with contextlib.suppress(ssl.SSLCertVerificationError):
+                return self._open(self.host)
+        return self._open(self.configured_host)
+
+    def _open(self, certified_name: str) -> socket.socket:
         timeout_s = self.socket_timeout or SIDE_EFFECT_S
         stream = open_for_caller(self.host, self.port, verified=verifies_name(self.context), timeout_s=timeout_s)
         self.peer = stream.getpeername()[:2]
         with tls_handshake():
-            return self.context.wrap_socket(stream, server_hostname=self.host) if self.context else stream
+            return self.context.wrap_socket(stream, server_hostname=certified_name) if self.context else stream
 
 
 def _parse_server(config: Config) -> _Server:
@@ -254,10 +259,10 @@ def _delete_user(deleted: _Deleted, connection: _Connection, name: str, until: D
 def _find_doubts(config: Config, server: Node, missing: Mapping[str, Revocation], until: Deadline) -> dict[str, str]:
     """Ask the nodes that a server replicates with. Return, for each user that may still exist, the reason."""
     doubts: dict[str, str] = {}
-    others: dict[str, Node] = {}
+    others: dict[Address, Node] = {}
     addresses = list(server.neighbors) if missing else []
     for number, address in enumerate(addresses):
-        if number == _NODES_MAX or not all(address):
+        if number == NODES_MAX or not all(address):
             return dict.fromkeys(missing, "not all of its replicas can be asked") | doubts
         try:
             with _connect(config, until, address) as connection:
@@ -268,10 +273,10 @@ def _find_doubts(config: Config, server: Node, missing: Mapping[str, Revocation]
             return dict.fromkeys(missing, doubt) | doubts
         doubts |= dict.fromkeys(found, f"exists on {join_address(*address)}")
         if node.run_id != server.run_id:
-            others[node.run_id] = node
+            others[address] = node
         addresses += [other for other in node.neighbors if other not in addresses and other != server.address]
     for name, revocation in missing.items():
-        if not includes_issuer(server, others.values(), revocation):
+        if not includes_issuer(server, others, revocation):
             doubts.setdefault(name, "may be on a former primary, a disconnected replica or a cluster peer")
     return doubts
 
@@ -361,14 +366,14 @@ def _acl(connection: Any, until: Deadline, subcommand: str, *arguments: str) -> 
 def _connect(config: Config, until: Deadline, address: Address | None = None) -> Iterator[_Connection]:
     """Log in, trying each password. address: of another node than the connection's. Raises NothingDone."""
     server = _parse_server(config)
-    if address is not None:
-        server = server._replace(host=address[0], port=address[1])
+    host, port = address or (server.host, server.port)
     for password in config.target.passwords:
         login = {"username": config.username, "password": password, "socket_timeout": until.remaining_s() / 2}
-        connection: Any = _Connection(server.host, server.port, protocol=2, driver_info=None, **login)  # type: ignore[no-untyped-call]
+        connection: Any = _Connection(host, port, protocol=2, driver_info=None, **login)  # type: ignore[no-untyped-call]
         connection.context = _tls_context(server, config)
+        connection.configured_host = server.host
         try:
-            with login_attempt(join_address(server.host, server.port)):
+            with login_attempt(join_address(host, port)):
                 is_accepted = _log_in(connection)
             if is_accepted:
                 yield connection

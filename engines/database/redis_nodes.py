@@ -6,7 +6,7 @@ leads to a node that never had the user. So a lease records the node that issued
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -16,6 +16,9 @@ from holdfast.engines.database.driver import Revocation
 _UPTIME_TOLERANCE_S = 2
 """The server counts whole seconds, and is asked slightly after a lease's age was taken."""
 
+NODES_MAX = 32
+"""The number of other nodes that a lease records, and that one revocation asks."""
+
 Address = tuple[str, int]
 
 
@@ -24,8 +27,7 @@ class Issuer(NamedTuple):
 
     run_id: str = ""
     address: Address = ("", 0)
-    node_count: int = 1
-    """The node and those that it replicated with."""
+    neighbors: tuple[Address, ...] = ()
 
 
 class Node(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,7 +75,7 @@ class Node(msgspec.Struct, frozen=True, kw_only=True):
 
     def as_issuer(self) -> str:
         """Return what a lease records about this node."""
-        return msgspec.json.encode(Issuer(self.run_id, self.address, 1 + len(self.neighbors))).decode()
+        return msgspec.json.encode(Issuer(self.run_id, self.address, tuple(self.neighbors[:NODES_MAX]))).decode()
 
 
 def may_be_elsewhere(server: Node, revocation: Revocation) -> bool:
@@ -81,18 +83,24 @@ def may_be_elsewhere(server: Node, revocation: Revocation) -> bool:
     issuer = _issuer_of(revocation)
     if issuer.run_id and issuer.run_id == server.run_id:
         return False
-    return server.has_other_nodes or issuer.node_count > 1 or (server.was_replica and bool(issuer.run_id))
+    return server.has_other_nodes or bool(issuer.neighbors) or (server.was_replica and bool(issuer.run_id))
 
 
-def includes_issuer(server: Node, others: Collection[Node], revocation: Revocation) -> bool:
-    """Return whether the node that issued a user is among these, either still running or restarted."""
+def includes_issuer(server: Node, others: Mapping[Address, Node], revocation: Revocation) -> bool:
+    """Return whether the node that issued a user is among these, either still running or restarted.
+
+    others: by the address that INFO lists.
+    """
     issuer = _issuer_of(revocation)
-    if issuer.run_id and any(node.run_id == issuer.run_id for node in others):
+    run_ids = {node.run_id for node in others.values()}
+    if issuer.run_id and issuer.run_id in run_ids:
         return True
-    if server.is_sharded or 1 + len(others) < issuer.node_count:
+    if not issuer.run_id or server.is_sharded or len(run_ids) < len(issuer.neighbors):
         return False
-    candidates = [node for node in others if node.address == issuer.address]
-    if not server.was_replica:
+    candidates = [node for node in others.values() if node.address == issuer.address]
+    # A replica that is missing may have been promoted, given the issuer's address, and restarted.
+    has_same_replicas = all(address in others for address in issuer.neighbors)
+    if server.address == issuer.address and has_same_replicas and not server.was_replica:
         candidates.append(server)
     return any(node.uptime_s <= revocation.age_s + _UPTIME_TOLERANCE_S for node in candidates)
 

@@ -3,8 +3,11 @@
 import contextlib
 import itertools
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
+from support.database_certificates import Certificates
 from support.node.engines import database_node
 from support.nosql import ADMIN, PASSWORD, Valkey, valkey_server
 from support.running import eventually
@@ -14,16 +17,18 @@ from holdfast.proto.errors import FailedPrecondition
 
 pytestmark = pytest.mark.slow
 
-EVENTS = ("restart issuer", "restart primary", "fail over", "rejoin")
+EVENTS = ("restart issuer", "restart primary", "fail over", "rejoin", "add replica")
 
 
 class Servers:
     """Three servers, of which the first begins as the primary."""
 
     def __init__(self, stack: contextlib.ExitStack) -> None:
+        self._stack = stack
         self._stacks = [stack.enter_context(contextlib.ExitStack()) for _ in range(3)]
         self.all: list[Valkey] = [each.enter_context(valkey_server()) for each in self._stacks]
         self.primary = 0
+        self.primary_certificate: Path | None = None
         self._replicas = {1, 2}
         self._replicate()
 
@@ -37,19 +42,29 @@ class Servers:
             self.primary = 1
             self._replicas.discard(1)
         elif event == "rejoin":
-            self._replicas = {0, 1, 2} - {self.primary}
+            self._replicas = set(range(len(self.all))) - {self.primary}
+        elif event == "add replica":
+            self._replicas.add(len(self.all))
+            self.all.append(self._stack.enter_context(valkey_server()))
         self._replicate()
 
     def _replicate(self) -> None:
         primary = self.all[self.primary]
+        if self.primary_certificate:
+            use_tls(primary, self.primary_certificate)
         primary.admin.replicaof("NO", "ONE")
         primary.admin.config_set("repl-diskless-sync-delay", 0)
         replicas = [self.all[number].admin for number in self._replicas]
         for replica in replicas:
             replica.config_set("masteruser", ADMIN, "masterauth", PASSWORD)
-            replica.replicaof("127.0.0.1", primary.port)
+            replica.replicaof("127.0.0.1", primary.tls_port if self.primary_certificate else primary.port)
         eventually(lambda: primary.admin.info()["connected_slaves"] == len(replicas), "the replicas connect")
         eventually(lambda: all(one.info()["master_link_status"] == "up" for one in replicas), "they are in sync")
+
+
+def use_tls(server: Valkey, certificate: Path) -> None:
+    server.admin.config_set("tls-cert-file", f"{certificate}.crt", "tls-key-file", f"{certificate}.key")
+    server.admin.config_set("tls-ca-cert-file", str(certificate.with_name("ca.crt")), "tls-replication", "yes")
 
 
 @pytest.fixture
@@ -85,7 +100,11 @@ async def test_user_that_exists_on_no_node_is_revoked(servers: Servers, events: 
 
 @pytest.mark.parametrize(
     ("events", "explanation"),
-    [("fail over, rejoin", "exists on 127.0.0.1:"), ("fail over, restart primary", "may be on a former primary")],
+    [
+        ("fail over, rejoin", "exists on 127.0.0.1:"),
+        ("fail over, restart primary", "may be on a former primary"),
+        ("fail over, add replica, restart primary", "may be on a former primary"),
+    ],
 )
 async def test_user_on_a_former_primary_is_reported(servers: Servers, events: str, explanation: str) -> None:
     assert explanation in await revoke_after(servers, events.split(", "))
@@ -96,12 +115,40 @@ async def test_replica_that_cannot_be_asked_is_reported(servers: Servers) -> Non
     assert "cannot be asked" in await revoke_after(servers, ["restart issuer"])
 
 
-@pytest.mark.parametrize(("event", "is_revoked"), [("restart issuer", True), ("fail over", False)])
-async def test_lease_without_a_recorded_issuer(
-    servers: Servers, event: str, is_revoked: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_lease_without_a_recorded_issuer_is_reported(servers: Servers, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Node, "as_issuer", lambda _: "")
-    assert (await revoke_after(servers, [event]) == "") is is_revoked
+    assert "may be on a former primary" in await revoke_after(servers, ["fail over", "restart primary"])
+
+
+async def test_failover_behind_one_address_is_reported(servers: Servers, monkeypatch: pytest.MonkeyPatch) -> None:
+    as_issuer = Node.as_issuer
+    moved_address = ("127.0.0.1", servers.all[1].port)
+
+    def behind_one_address(node: Node) -> str:
+        neighbors = [("own-address.test", 1) if other == moved_address else other for other in node.neighbors]
+        return as_issuer(replace(node, address=moved_address, neighbors=neighbors))
+
+    monkeypatch.setattr(Node, "as_issuer", behind_one_address)
+    assert "may be on a former primary" in await revoke_after(servers, ["fail over", "add replica", "restart primary"])
+
+
+@pytest.mark.parametrize(("certificate", "is_revoked"), [("server", True), ("client", False)])
+async def test_replica_may_have_a_certificate_for_the_host_of_the_connection(
+    servers: Servers, certificate: str, is_revoked: bool, tmp_path: Path
+) -> None:
+    ca_cert = Certificates(tmp_path, None).read("ca.crt")
+    for replica in servers.all[1:]:
+        use_tls(replica, tmp_path / certificate)
+        replica.admin.config_set("replica-announce-ip", "localhost")
+    servers.primary_certificate = tmp_path / "server"
+    servers.apply("restart issuer")
+    node = await database_node(db=servers.all[0].config | servers.all[0].tls() | {"ca_cert": ca_cert})
+    await node.ask("update", "database/roles/app", {"db_name": "db"})
+    user = await node.respond("read", "database/creds/app")
+    servers.apply("restart issuer")
+    node.time += 600
+    with contextlib.nullcontext() if is_revoked else pytest.raises(FailedPrecondition, match="cannot be asked"):
+        await node.ask("update", "sys/leases/revoke", {"lease_id": user.lease_id, "sync": True})
 
 
 @pytest.mark.exhaustive
