@@ -289,7 +289,7 @@ class Admission:
         namespaces.check_open(place.scope)
         request = msgspec.structs.replace(call.request, namespace=place.scope.path, path=place.path)
         await count_step(self.rate_limiter, call, txn, request)
-        return moved
+        return msgspec.structs.replace(moved, moved_from=target.namespace_path.scope)
 
     async def route(self, target: Target, token: AuthenticatedToken) -> Admitted:
         """Route and authorize a request. An unauthorized caller learns nothing about namespaces or mounts."""

@@ -14,6 +14,7 @@ from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.audit import AuditTrail
 from holdfast.core.background.worker_pool import Memo
 from holdfast.core.mounts.router import MatchedPath, Route
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.deadline import Deadline
@@ -109,6 +110,8 @@ class Target(Redacted, frozen=True):
     vault_mode: bool
     is_guarded: bool = False
     """Network rules apply to the request."""
+    moved_from: Scope | None = None
+    """The namespace that the client named, if the request is served in that of a credential instead."""
 
 
 class Admitted(Redacted, frozen=True):

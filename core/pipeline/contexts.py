@@ -88,6 +88,7 @@ class Contexts:
             mount_ttl_s=(mount.config.default_lease_ttl_s if mount else 0) or self.default_ttl_s,
             mount_max_ttl_s=mount.config.max_lease_ttl_s if mount else 0,
             mount_uuid=mount.uuid if mount else "",
+            moved_from=target.moved_from,
         )
 
     def compute(self, routed: RoutedRequest) -> Compute:

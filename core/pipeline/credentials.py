@@ -1,4 +1,4 @@
-"""Finds where to serve a request that looks up, renews or revokes the token or the lease that it names.
+"""Finds where to serve a request that examines, renews or revokes the token or the lease that it names.
 
 Admission moves the request to the credential's namespace, so policies, network rules, locks and the audit log treat it
 as if it had been sent there. A handler therefore looks only in its own namespace.
@@ -36,6 +36,9 @@ CREDENTIAL_ROUTES: Mapping[tuple[str, str], str] = {
     **{("auth/token", f"{verb}-accessor"): "accessor" for verb in ("lookup", "renew", "revoke")},
     **{("sys", folder + pattern): name for folder in ("", "leases/") for pattern, name in _LEASE_ROUTES.items()},
     ("sys", "leases/lookup"): "lease_id",
+    ("sys", "capabilities"): "token",
+    ("sys", "capabilities-accessor"): "accessor",
+    ("sys", "why-denied"): "accessor",
 }
 """The parameter or capture that names the credential, by endpoint."""
 
@@ -50,7 +53,7 @@ async def locate_credential(
     caller = token.scope
     name = CREDENTIAL_ROUTES[route.endpoint]
     credential = route.fields.get(name) or route.data.get(name)
-    if not credential:
+    if not credential or route.data.get("policies"):  # why-denied evaluates these instead of the accessor's
         return requested
     if name == "prefix":
         inner = (await stored_namespaces(txn)).locate(requested.scope.path, credential)

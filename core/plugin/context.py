@@ -241,6 +241,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     """The mount's UUID; empty outside a request."""
     vault_mode: bool = False
     """Whether the cluster is in Vault mode. Rights depend on this, and responses on `like_vault`."""
+    moved_from: Scope | None = None
+    """The namespace that the client named, if `scope` is that of a credential instead. For the core's own engines."""
 
     @property
     def subrequest(self) -> Subrequest:

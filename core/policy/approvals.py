@@ -243,7 +243,8 @@ async def _load_pending(
     wrapped = None if authenticated is None else await store.find(tree, authenticated)
     if authenticated is None or wrapped is None or not wrapped.waiting:
         raise InvalidArgument(
-            "no pending request has this accessor: it has expired or was already run", field="accessor"
+            "no pending request has this accessor: it has expired, was already run or is in another namespace",
+            field="accessor",
         )
     return tree, authenticated, wrapped, await load_pending_request(tree, wrapped)
 

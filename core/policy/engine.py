@@ -61,6 +61,7 @@ from holdfast.core.policy.store import (
 from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
+from holdfast.core.tokens.resolution import TokenName
 from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.transaction import Transaction
@@ -73,9 +74,10 @@ PATHS_MAX = 256
 _PROBLEMS_MAX = 10
 """The maximum number of problems of one kind that are reported for a policy."""
 
+_OUTSIDE = "a token has no access outside its namespace, which is {}: send the request to that namespace"
 
 _TOKEN: dict[str, Field] = {
-    "token": Text("Token whose capabilities are checked.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
+    "token": TokenName("Token whose capabilities are checked.", bytes_max=BATCH_CHARS_MAX, required=True, secret=True)
 }
 
 _TEXT: dict[str, Field] = {
@@ -246,7 +248,7 @@ class _PolicyHolder:
 
 
 class _CapabilityQueries:
-    """Evaluates policies for paths relative to the request's namespace. Its handlers receive the whole storage tree."""
+    """Evaluates policies for paths relative to the named namespace. Its handlers receive the whole storage tree."""
 
     def __init__(self, policies: StoredPolicies, batch: BatchTokens, find: FindPath | None) -> None:
         self._find = find
@@ -267,7 +269,7 @@ class _CapabilityQueries:
         why_fields = {
             "path": Text("Path of the denied request.", required=True),
             "operation": Text("Operation of the denied request.", default="read", choices=tuple(Operation)),
-            "accessor": Text(accessor),
+            "accessor": TokenName(accessor),
             "policies": Texts(
                 "Policies to evaluate instead of a token's policies.", count_max=PATHS_MAX, refers_to=POLICY
             ),
@@ -279,7 +281,7 @@ class _CapabilityQueries:
             **queries,
             "token": Text("Ignored. Accepted because Vault clients send the calling token.", secret=True),
         }
-        of_accessor = {**queries, "accessor": Text(accessor, required=True)}
+        of_accessor = {**queries, "accessor": TokenName(accessor, required=True)}
         return (
             _query_path(
                 "capabilities-self", self._own, "Return the calling token's capabilities on the given paths.", of_own
@@ -327,6 +329,7 @@ class _CapabilityQueries:
         if not paths:
             raise InvalidArgument("paths is required: provide at least one path", field="paths")
         withheld = {}
+        within = {path: own for path in paths if (own := _in_served_namespace(ctx, path)) is not None}
         if ROOT_POLICY in holder.policies:
             result = {path: [ROOT_POLICY] for path in paths}
         else:
@@ -334,11 +337,11 @@ class _CapabilityQueries:
             below = ctx.scope.path.removeprefix(holder.scope.path)
 
             def capabilities() -> dict[str, frozenset[Capability]]:
-                return {path: acl.capabilities(below + path.removeprefix("/")) for path in paths}
+                return {path: acl.capabilities(below + own) for path, own in within.items()}
 
-            result = {}
+            result = {path: [Capability.DENY] for path in paths}
             async for path, listed in paced((await self._policies.ask(acl, capabilities, times=len(paths))).items()):
-                child, inner, match = await self._locate(view, ctx.scope, path.removeprefix("/"))
+                child, inner, match = await self._locate(view, ctx.scope, within[path])
                 if void := await self._evaluator(acl, match, below + child).withheld_capabilities(inner, listed):
                     withheld[path] = sorted(void)
                 result[path] = sorted(listed - void or {Capability.DENY})
@@ -349,13 +352,18 @@ class _CapabilityQueries:
             data["policy_sources"] = _sources(holder)
             if withheld:
                 data["withheld_capabilities"] = withheld
-        return Response(data=data)
+        warnings = () if within.keys() == result.keys() else (_OUTSIDE.format(ctx.scope.path),)
+        return Response(data=data, warnings=warnings)
 
     async def _why_denied(self, ctx: HandlerContext, view: StorageView) -> Response:
         operation = Operation(ctx.data["operation"] or "read")
         path = ctx.data["path"].removeprefix("/")
         split(path, operation)
-        path, notes = await resolve_api_path(_tree(view), ctx.scope, path, operation)
+        notes: list[str] = []
+        if (within := _in_served_namespace(ctx, path)) is not None:
+            path, notes = await resolve_api_path(_tree(view), ctx.scope, within, operation)
+            if ctx.moved_from is not None:
+                notes.append(f"the paths are relative to the token's namespace, which is {ctx.scope.path or 'root'}")
         names = ctx.data["policies"]
         holder = None if names else await _holder_by_accessor(ctx, view)
         summary: dict[str, Any] = {"path": path, "operation": operation.value}
@@ -364,6 +372,9 @@ class _CapabilityQueries:
         summary["policies"] = list(holder.policies) if holder is not None else list(names)
         if holder is not None:
             summary["policy_sources"] = _sources(holder)
+        if within is None:
+            detail = _OUTSIDE.format(ctx.scope.path)
+            return Response(data=summary | {"allowed": False, "reason": "namespace", "detail": detail})
         if ROOT_POLICY in summary["policies"]:
             return Response(data=summary | {"allowed": True, "reason": "root", "detail": "the root policy allows it"})
         child, inner, match = await self._locate(view, ctx.scope, path)
@@ -457,6 +468,12 @@ def _query_path(
     return PathSpec(pattern, {Operation.UPDATE: OperationSpec(handler, help_, fields, serialize=False)}, sudo=sudo)
 
 
+def _in_served_namespace(ctx: HandlerContext, path: str) -> str | None:
+    """Convert a path from the namespace that the client named to `ctx.scope`. Return None if it is outside that."""
+    full_path = (ctx.moved_from or ctx.scope).path + path.removeprefix("/")
+    return full_path.removeprefix(ctx.scope.path) if full_path.startswith(ctx.scope.path) else None
+
+
 def _sources(holder: _PolicyHolder) -> dict[str, list[str]]:
     """Return the sources of each policy: "token", "entity", or "group " followed by the group's name."""
     identity_sources = {} if holder.identity is None else holder.identity.sources
@@ -498,7 +515,7 @@ async def _holder_by_accessor(ctx: HandlerContext, view: StorageView) -> _Policy
 
 async def _holder(ctx: HandlerContext, view: StorageView, result: AuthenticatedToken | None) -> _PolicyHolder:
     if result is None:
-        raise NotFound("no such token in this namespace: it has expired or was revoked, or its namespace must be named")
+        raise NotFound("no such token: it does not exist, has expired or was revoked")
     return await _load_holder(view, ctx.scope, result.entry.policies, result.entry.entity_id)
 
 

@@ -100,7 +100,7 @@ async def enforce_conditions(
                 return Response(refusal=WRONG_CODE_MESSAGE)
         if not approvals:
             return await handler(ctx, view)
-        return await defer(
+        pending = await defer(
             txn,
             request,
             token,
@@ -113,6 +113,11 @@ async def enforce_conditions(
             now=ctx.now,
             random_bytes=random_bytes,
         )
+        if ctx.moved_from is None:
+            return pending
+        flag = f"-namespace={ctx.scope.path or 'root'}"
+        warning = f"the request awaits approval in the namespace of its token or lease: approvers must use {flag}"
+        return msgspec.structs.replace(pending, warnings=(warning,))
 
     spec = dataclasses.replace(admitted.route.spec, handler=serve, writes=True, reads=False)
     return msgspec.structs.replace(admitted, route=msgspec.structs.replace(admitted.route, spec=spec))

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import pytest
+from support.approvers import People, control_group, people, rule
 from support.core_node import CoreNode, RecordingAuditDevice
 from support.gateway import vault_json_response
 from support.node.jobs import LeaderJobs
@@ -39,7 +40,9 @@ from holdfast.storage.transaction import Transaction
 NAMESPACES = ("", "team/", "team/web/", "teams/")
 CALLERS = [(own, named) for own in NAMESPACES for named in NAMESPACES if named.startswith(own)]
 """The namespace of the calling token, and the one that its request names."""
-ROUTES = {f"{mount}/{pattern}": name for (mount, pattern), name in CREDENTIAL_ROUTES.items()}
+QUERIES = {"sys/capabilities": "token", "sys/capabilities-accessor": "accessor", "sys/why-denied": "accessor"}
+ALL_ROUTES = {f"{mount}/{pattern}": name for (mount, pattern), name in CREDENTIAL_ROUTES.items()}
+ROUTES = {route: name for route, name in ALL_ROUTES.items() if route not in QUERIES}
 KINDS = {
     "token": ("service", "login", "batch", "wrapping", "custom", "imported"),
     "accessor": ("service", "login", "wrapping", "custom", "imported", "access key", "global access key"),
@@ -332,13 +335,12 @@ async def test_every_route_that_names_a_credential_resolves_it() -> None:
     exceptions = (
         "sys/wrapping/",  # a wrapping token is its own authorization, in any namespace
         "sys/control-group/",  # approvers belong to the request's namespace
-        "sys/capabilities",  # these have paths that are relative to the request's namespace
-        "sys/why-denied",
+        "sys/capabilities-self",  # it ignores the parameter
         "sys/access-analysis/",  # these search the audit log
         "sys/audit",
         "identity/",  # ID tokens
     )
-    assert {path for path in naming if not path.startswith(exceptions)} == {r.replace("...", "") for r in ROUTES}
+    assert {path for path in naming if not path.startswith(exceptions)} == {r.replace("...", "") for r in ALL_ROUTES}
 
 
 @pytest.mark.parametrize("pattern", ["secret/*", "team/secret/*", "+/secret/*"])
@@ -369,3 +371,74 @@ async def test_right_in_one_namespace_allows_the_search(own: str, named: str, pa
     caller = await create_caller(node, own, pattern)
     await send(node, "http", caller, named, "auth/token/revoke-accessor", credential.accessor)
     assert not await credential.works()
+
+
+async def query(node: CoreNode, route: str, auth: dict[str, Any], path: str, **how: Any) -> bool:
+    """Return whether a route of QUERIES says that a token may read a path."""
+    named = {"token": auth["client_token"] + "\n"} if QUERIES[route] == "token" else {"accessor": auth["accessor"]}
+    result = await node.ask("update", route, {"path": path, **named}, **how)
+    return result["allowed"] if "allowed" in result else "read" in result["capabilities"]
+
+
+@pytest.mark.parametrize("route", QUERIES)
+async def test_query_about_a_token_of_another_namespace_agrees_with_its_requests(route: str) -> None:
+    node = await create_node()
+    policy = 'path "sys/mounts" { capabilities = ["read"] }\npath "web/*" { capabilities = ["read"] }'
+    await node.ask("update", "team/sys/policies/acl/app", {"policy": policy})
+    auth = await node.auth("team/auth/token/create", {"policies": ["app"]})
+    for (named, target), inner in itertools.product(CALLERS, ("sys/mounts", "sys/auth")):
+        path = target.removeprefix(named) + inner
+        status, _ = await vault_json_response(
+            node.core.handle, "GET", path, token=auth["client_token"], namespace=named
+        )
+        assert await query(node, route, auth, path, namespace=named) == (status == 200), (named, path)
+
+
+@pytest.mark.parametrize("route", QUERIES)
+async def test_query_needs_the_right_in_the_tokens_namespace(route: str) -> None:
+    node = await create_node()
+    auth = await node.auth("team/auth/token/create", {"policies": ["default"]})
+    ask = partial(query, node, route, auth, "team/cubbyhole/a")
+    assert await ask(token=await create_caller(node, "", f"team/{route}"))
+    with pytest.raises(PermissionDenied):
+        await ask(token=await create_caller(node, "", route))
+    with pytest.raises(PermissionDenied if QUERIES[route] == "token" else NotFound):
+        await ask(token=await create_caller(node, "teams/", route), namespace="teams")
+
+
+async def test_ignored_accessor_does_not_move_a_query_about_policies() -> None:
+    node = await create_node()
+    accessor = (await issue(node, "service", "team/")).accessor
+    data = {"path": "cubbyhole/a", "policies": ["default"], "accessor": accessor}
+    assert (await node.ask("update", "sys/why-denied", data))["allowed"]
+
+
+async def guard_revocation(condition: str) -> tuple[People, Credential]:
+    """Let Ada revoke the tokens of the root namespace freely, and those of `team/` under a condition."""
+    them = await people()
+    await them.node.ask("update", "sys/namespaces/team")
+    await them.policy("ada", rule("", "auth/token/*") + rule(condition, "team/auth/token/*"))
+    return them, await issue(them.node, "service", "team/")
+
+
+async def test_moved_request_needs_the_mfa_of_its_new_path() -> None:
+    them, credential = await guard_revocation('mfa_methods = ["phone"]')
+    _, key = await them.phone("ada")
+    revoke = partial(them.ask, "ada", "update", "auth/token/revoke-accessor", {"accessor": credential.accessor})
+    for codes in ((), ("phone:000",)):
+        with pytest.raises(PermissionDenied):
+            await revoke(mfa=codes)
+    assert await credential.works()
+    await revoke(mfa=(f"phone:{key.code(int(them.node.time) // 30)}",))
+    assert not await credential.works()
+
+
+async def test_moved_request_is_approved_in_the_namespace_that_its_response_names() -> None:
+    them, credential = await guard_revocation(control_group())
+    await them.policy("bob", rule("", "team/sys/control-group/*"))
+    waiting = await them.ask("ada", "update", "auth/token/revoke-accessor", {"accessor": credential.accessor})
+    await them.ask("bob", "update", "team/sys/control-group/authorize", {"accessor": waiting.wrap_info["accessor"]})
+    assert await credential.works()
+    await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting.wrap_info["token"]})
+    assert not await credential.works()
+    assert "-namespace=team/" in waiting.warnings[0]

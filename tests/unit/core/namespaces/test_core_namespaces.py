@@ -160,8 +160,7 @@ async def test_capabilities_and_why_denied_use_request_namespace() -> None:
     assert (await node.ask("update", "sys/capabilities-accessor", asked, namespace="a"))["capabilities"] == ["deny"]
     why = {"path": "b/kv/x", "accessor": auth["accessor"]}
     assert (await node.ask("update", "sys/why-denied", why, namespace="a"))["allowed"] is True
-    with pytest.raises(NotFound):
-        await node.ask("update", "sys/why-denied", why)
+    assert (await node.ask("update", "sys/why-denied", why))["reason"] == "namespace"
 
 
 async def test_child_namespace_token_needs_sudo_and_is_orphan_without_parent_policies() -> None:
