@@ -248,7 +248,7 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
     kind = headers.get("content_type", "")
     accept = headers.get("accept", "")
     parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept, route)
-    if scope["method"] == "HEAD" or scope["raw_path"][-1:] == b"/":
+    if scope["method"] == "HEAD" or scope["raw_path"].endswith((b"/", b"%2F", b"%2f")):
         parsed = _with_read_form(parsed, scope)
     authorization = headers.get("authorization", "")
     if authorization[:10].lower() == "negotiate " and route in _LOGIN:

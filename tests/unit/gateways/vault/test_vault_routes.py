@@ -171,6 +171,8 @@ FOLDER_WRITES = [
     *(("PATCH", f"kv/{action}/app/") for action in ("data", "metadata")),
     ("POST", "plain/app/"),
     ("PUT", "cubbyhole/app/"),
+    ("PUT", "plain/app%2F"),
+    ("PUT", "kv/destroy/app%2f"),
 ]
 
 
