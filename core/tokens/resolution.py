@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import mount_table
+from holdfast.core.mounts.table import MOUNTS_NAME, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.names import paced
@@ -60,6 +60,8 @@ async def scope_of_accessor(
                 mounted = (await mount_table(txn, scope)).auth_uuids
                 if await store.by_accessor(view, accessor, now=now, mounted=mounted):
                     return scope
+            elif global_store.is_global(accessor) and await txn.get(scope.shared(MOUNTS_NAME)) is None:
+                fallback = scope  # a replication filter excludes the namespace, so other clusters may have the key
         except (BadRecord, NotFound):
             fallback = scope  # the token may be there, so the request fails there unless another namespace has it
     return fallback

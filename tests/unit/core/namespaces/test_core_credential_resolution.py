@@ -17,11 +17,12 @@ from support.node.jobs import LeaderJobs
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.leases.expiration_manager import GRACE_S
+from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.credentials import CREDENTIAL_ROUTES
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.core.tokens import TokenEntry, store
+from holdfast.core.tokens import TokenEntry, global_store, store
 from holdfast.gateways.common.call import VAULT_MODE, Call
 from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.proto.errors import (
@@ -442,3 +443,17 @@ async def test_moved_request_is_approved_in_the_namespace_that_its_response_name
     await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting.wrap_info["token"]})
     assert not await credential.works()
     assert "-namespace=team/" in waiting.warnings[0]
+
+
+async def test_global_key_of_an_excluded_namespace_is_not_reported_as_revoked() -> None:
+    """A secondary whose filter excludes a namespace has neither its mount table nor its keys."""
+    node = await create_node()
+    key = await issue(node, "global access key", "teams/")
+    txn = Transaction(node.consensus, node.barrier)
+    txn.delete((await stored_namespaces(txn)).scope("team/web/").shared(MOUNTS_NAME))
+    await node.consensus.propose(txn.batch(), timeout_s=1)
+    revoke = partial(send, node, "http", node.token, "", "auth/token/revoke-accessor")
+    assert "replication filter" in (await revoke(global_store.ACCESSOR_PREFIX + "unknown")).text
+    assert (await revoke("unknown")).status < 300
+    assert (await revoke(key.accessor)).status < 300
+    assert not await key.works()
