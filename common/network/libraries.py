@@ -10,9 +10,13 @@ from urllib.parse import urlsplit
 
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import ConnectTimeoutError, NewConnectionError
-from urllib3.util import resolve_cert_reqs
+from urllib3.util import Timeout, resolve_cert_reqs
 
 from holdfast.common.network.connect import find_reachable, open_socket
+
+_URLLIB3_CONNECT = HTTPConnection._new_conn  # noqa: SLF001
+
+_COMMON_OPTIONS = ((socket.IPPROTO_TCP, socket.TCP_NODELAY, 1), (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1))
 
 
 def route_urllib3() -> None:
@@ -21,10 +25,14 @@ def route_urllib3() -> None:
 
 
 def _connect(self: Any) -> socket.socket:
+    if self.source_address or any(option not in _COMMON_OPTIONS for option in self.socket_options or ()):
+        return _URLLIB3_CONNECT(self)  # a Python plugin's own settings, which the race would drop
+    host = self._dns_host.strip("[]")
+    timeout_s = Timeout.resolve_default_timeout(self.timeout) or math.inf
     is_direct_tls = isinstance(self, HTTPSConnection) and self.proxy is None and self.assert_hostname is not False
     verified = is_direct_tls and resolve_cert_reqs(self.cert_reqs) == ssl.CERT_REQUIRED
     try:
-        return open_socket(self._dns_host, self.port, verified=verified, timeout_s=self.timeout or math.inf)
+        return open_socket(host, self.port, verified=verified, timeout_s=timeout_s)
     except TimeoutError as error:
         raise ConnectTimeoutError(self, str(error)) from error
     except (OSError, ValueError) as error:

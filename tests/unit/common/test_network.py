@@ -12,7 +12,9 @@ from types import SimpleNamespace
 import pytest
 from support.names import NAME, NameServer, silent_address
 from support.stub_http_server import stub_http_server
+from urllib3 import ProxyManager
 from urllib3.connection import HTTPConnection
+from urllib3.exceptions import ProxyError
 
 from holdfast.audit_devices.common.transports import Datagrams, Streams
 from holdfast.auth.common import http_client
@@ -124,6 +126,26 @@ def test_libraries_skip_a_dead_address(names: NameServer, port: int, monkeypatch
     with silent_address("127.0.0.2", port), closing(HTTPConnection(NAME, port, timeout=LONG_S)) as connection:
         connection.connect()
         assert grpc_target(f"{NAME}:{port}", LONG_S)[0] == f"127.0.0.1:{port}"
+
+
+def test_urllib3_keeps_a_plugins_source_address_and_options(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(HTTPConnection, "_new_conn", None)
+    route_urllib3()
+    with closing(HTTPConnection("127.0.0.1", port, source_address=("127.0.0.2", 0))) as connection:
+        connection.connect()
+        assert connection.sock.getsockname()[0] == "127.0.0.2"
+    hop_limit = (socket.IPPROTO_IP, socket.IP_TTL)
+    with closing(HTTPConnection("127.0.0.1", port, socket_options=[(*hop_limit, 7)])) as connection:
+        connection.connect()
+        assert connection.sock.getsockopt(*hop_limit) == 7
+
+
+def test_urllib3_accepts_an_ipv6_proxy_and_no_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(HTTPConnection, "_new_conn", None)
+    route_urllib3()
+    with ProxyManager("http://[::1]:1", retries=False) as proxy, pytest.raises(ProxyError) as raised:
+        proxy.request("GET", f"https://{NAME}")
+    assert "cannot be resolved" not in str(raised.value.original_error)
 
 
 @pytest.mark.parametrize("exposure", ["plain", "unverified", "proxy password"])
