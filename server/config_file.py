@@ -257,17 +257,18 @@ def _fill_from_environment(document: dict[str, Any]) -> None:
 
 
 class _StrictLoader(BoundedLoader):
-    """A safe YAML loader that rejects duplicate keys in a mapping."""
+    """A safe YAML loader that rejects duplicate keys in a mapping. A key may replace one that `<<` merges in."""
 
-    def construct_mapping(self, node: Any, deep: bool = False) -> dict[Hashable, Any]:  # noqa: FBT001
+    def compose_mapping_node(self, anchor: Any) -> yaml.MappingNode:
+        node = super().compose_mapping_node(anchor)
         seen: set[Hashable] = set()
-        for key_node, _ in node.value if isinstance(node, yaml.MappingNode) else ():
-            key = self.construct_object(key_node, deep=True)
+        for key_node, _ in node.value:
+            key = "<<" if key_node.tag == "tag:yaml.org,2002:merge" else self.construct_object(key_node, deep=True)
             if isinstance(key, Hashable):
                 if key in seen:
                     raise yaml.constructor.ConstructorError(None, None, f"'{key}' is given twice", key_node.start_mark)
                 seen.add(key)
-        return super().construct_mapping(node, deep=deep)
+        return node
 
 
 def _yaml_problem(error: yaml.YAMLError) -> str:

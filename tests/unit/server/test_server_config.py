@@ -126,6 +126,8 @@ def test_every_error_names_the_file_and_the_field(path: str, value: object, expe
         ("a: [", "not valid YAML"),
         ("node_id: a\nnode_id: b\n", "'node_id' is given twice (line 2, column 1)"),
         ("api:\n  bind: a\n  bind: b\n", "'bind' is given twice (line 3, column 3)"),
+        ("<<: {ui: true, ui: false}", "'ui' is given twice"),
+        ("<<: {ui: true}\n<<: {ui: false}", "'<<' is given twice"),
         ("a: !!python/object/apply:os.system [true]", "not valid YAML"),
     ],
 )
