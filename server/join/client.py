@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
@@ -41,7 +42,7 @@ from holdfast.server.config_file import parse
 from holdfast.server.join import join_token
 from holdfast.server.join.join_token import TLS_REQUIRED, JoinToken
 from holdfast.server.pki import new_key, write_new
-from holdfast.server.settings.copies import apply_settings
+from holdfast.server.settings.copies import apply_settings, format_document
 
 CONNECT_S, CALL_S = 5.0, 30.0
 
@@ -105,11 +106,12 @@ def join(token: JoinToken, wanted: JoinSettings, *, say: Callable[[str], None]) 
         raise
     write_new(wanted.files["certificate"], response.certificate, mode=0o644)
     write_new(wanted.files["ca"], response.ca_certificate, mode=0o644)
-    document = _node_settings(wanted, response.cluster_name)
-    needs = apply_settings(response.settings, document)
+    copied: dict[str, Any] = {}
+    needs = apply_settings(response.settings, copied)
+    text = format_document(_node_settings(wanted, response.cluster_name), copied)
     notice = ["Before you start this node:", *(f"- {need}" for need in needs)] if needs else []
     comment = "".join(f"# {line}\n" for line in "\n".join(notice).splitlines())
-    write_new(wanted.config_file, (comment + yaml.safe_dump(document, sort_keys=False)).encode(), mode=0o640)
+    write_new(wanted.config_file, (comment + text).encode(), mode=0o640)
     for line in notice:
         say(line)
     return response.index
@@ -156,26 +158,25 @@ def authority_at(address: str, fingerprint: bytes) -> bytes:
             address, lambda: JoinServiceStub(channel).CaCertificate(pb.CaCertificateRequest(), timeout=CALL_S)
         )
     # This check gives a clear error. The address is authenticated by the second connection, which trusts only this CA.
-    try:
+    with suppress(ValueError, TypeError, InvalidSignature):
         authority = x509.load_pem_x509_certificate(response.certificate)
         leaf.verify_directly_issued_by(authority)
-        genuine = join_token.fingerprint(authority) == fingerprint
-    except (ValueError, TypeError, InvalidSignature):
-        genuine = False
-    if not genuine:
-        raise WrongCluster(
-            f"{address} does not belong to the cluster that created the join token: its certificate was not"
-            " issued by the CA with the token's fingerprint. Nothing was sent. Either the connection is"
-            " intercepted, or the cluster's CA was replaced: create a new token"
-        )
-    return response.certificate
+        if join_token.fingerprint(authority) == fingerprint:
+            return authority.public_bytes(serialization.Encoding.PEM)  # the response may hold further certificates
+    raise WrongCluster(
+        f"{address} does not belong to the cluster that created the join token: its certificate was not"
+        " issued by the CA with the token's fingerprint. Nothing was sent. Either the connection is"
+        " intercepted, or the cluster's CA was replaced: create a new token"
+    )
 
 
-def _locate(address: str) -> tuple[str, dict[str, str]]:
+def _locate(address: str) -> tuple[str, dict[str, str | int]]:
     try:
-        return grpc_target(address, CONNECT_S)
+        target, naming = grpc_target(address, CONNECT_S)
     except (OSError, ValueError) as error:
         raise Unavailable(f"no TLS server responds at {address} ({describe_failure(error)})") from None
+    # The certificate is fetched directly too, and a name in no_proxy would not match the numeric target.
+    return target, {**naming, "grpc.enable_http_proxy": 0}
 
 
 def _fetch_certificate(address: str) -> str:

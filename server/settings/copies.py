@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import msgspec
+import yaml
 
 from holdfast.server.config import NodeConfig
 from holdfast.server.settings.scopes import CLUSTER_SETTINGS, read_values
@@ -13,6 +15,8 @@ NOT_SENT = (
     "the cluster runs a release that sends no settings: copy those with the scope `cluster`"
     " (docs/reference/node-yaml.md), such as audit, snapshots and max_lease_ttl, from a member"
 )
+
+_MERGE_LINE = "<<:  # copied from the cluster; a key outside this block replaces the whole key inside it"
 
 
 class _Copy(msgspec.Struct, frozen=True):
@@ -50,3 +54,15 @@ def apply_settings(exported: str, document: dict[str, Any]) -> list[str]:
             section = section.setdefault(parent, {})
         section[name] = value
     return [f"{key}: {need}" for key, need in copy.needs.items()]
+
+
+def format_document(own: dict[str, Any], copied: dict[str, Any]) -> str:
+    """Return node.yaml, with the copied settings under merge keys, so that a script can still append its own."""
+    text = yaml.safe_dump(_attach(own, copied), sort_keys=False)
+    return re.sub(r"(?m)^( *)'<<':$", rf"\1{_MERGE_LINE}", text)  # PyYAML quotes the key, which makes it plain text
+
+
+def _attach(own: dict[str, Any], copied: dict[str, Any]) -> dict[str, Any]:
+    sections = {key: _attach(own[key], value) for key, value in copied.items() if isinstance(own.get(key), dict)}
+    added = {key: value for key, value in copied.items() if key not in own}
+    return own | sections | ({"<<": added} if added else {})
