@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app, yes_option
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output import Format, table
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -61,7 +61,8 @@ def repair(app: App, *, prefix: str, dry_run: bool, dismiss: bool, yes: bool) ->
             )
         for ids in (*_batches(findings), *_split(obsolete)):
             for warning in client.logical.write(f"{_PATH}/{'dismiss' if dismiss else 'apply'}", {"ids": ids}).warnings:
-                app.caution(warning)
+                if app.format is not Format.TABLE:  # the client has printed it otherwise
+                    app.caution(warning)
         confirmed = {finding["id"] for finding in findings}
         remaining = [finding for finding in _list_findings(client, prefix)[0] if finding["id"] in confirmed]
     outcome = f"{'Dismissed' if dismiss else 'Repaired'}: {len(findings) - len(remaining):,}."
