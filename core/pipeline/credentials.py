@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 
-from holdfast.core.leases.resolution import scope_of_lease
+from holdfast.core.leases.resolution import find_id, scope_of_lease
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix
 from holdfast.core.mounts.router import Route
 from holdfast.core.namespaces.table import NamespacePath, stored_namespaces
@@ -18,7 +18,7 @@ from holdfast.core.policy.acl import AccessRequest, Policy
 from holdfast.core.policy.effects import NOT_GRANTING
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Operation
-from holdfast.core.tokens import AuthenticatedToken
+from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
 from holdfast.core.tokens.resolution import scope_of_accessor, scope_of_token
 from holdfast.storage.transaction import Transaction
 
@@ -42,6 +42,11 @@ CREDENTIAL_ROUTES: Mapping[tuple[str, str], str] = {
 }
 """The parameter or capture that names the credential, by endpoint."""
 
+_DEFAULT_ROUTES = frozenset(("sys", pattern) for pattern in ("renew", "leases/renew", "leases/lookup"))
+"""The routes that the default policy grants. They fail for a missing lease, so they cannot report a false success."""
+
+_NAMESPACES_SEARCHED_FOR_DENIAL_MAX = 100
+
 
 async def locate_credential(
     txn: Transaction, route: Route, requested: NamespacePath, token: AuthenticatedToken, policy: Policy, now: datetime
@@ -61,8 +66,10 @@ async def locate_credential(
             return NamespacePath(inner.scope, route.mount_path + route.path.removesuffix(credential) + inner.path)
     if name == "token":
         search = scope_of_token(txn, credential, requested=requested.scope, caller=caller, now=now)
-    elif not await _is_granted_anywhere(txn, requested, token, policy):
-        return requested  # it is denied there, without the cost of a search
+    elif name == "lease_id" and await txn.unchecked(find_id(txn, requested.scope, credential)):
+        return requested  # the usual renewal, whose cost must not depend on the number of namespaces
+    elif not await _needs_search(txn, route, requested, token, policy):
+        return requested
     elif name == "accessor":
         search = scope_of_accessor(txn, credential, requested=requested.scope, caller=caller, now=now)
     else:
@@ -71,23 +78,31 @@ async def locate_credential(
     return NamespacePath(await txn.unchecked(search), requested.path)
 
 
-async def _is_granted_anywhere(
-    txn: Transaction, requested: NamespacePath, token: AuthenticatedToken, policy: Policy
+async def _needs_search(
+    txn: Transaction, route: Route, requested: NamespacePath, token: AuthenticatedToken, policy: Policy
 ) -> bool:
-    """Return whether a token may have "update" on a request's path in some namespace. Reads only its policies."""
+    """Return whether a caller's policies justify a read in each namespace.
+
+    A caller with the right only in the requested namespace needs the search to get a denial instead of "not found".
+    """
+    if ROOT_POLICY in token.entry.policies or not isinstance(policy, StoredPolicies):
+        return True
     own = token.scope.path
+    named = requested.scope.path.removeprefix(own)
+    paths = (await stored_namespaces(txn)).by_path
 
     async def is_granted(child: str) -> bool:
         decision = await policy.decide(txn, token, AccessRequest(child + requested.path, Operation.UPDATE))
         return decision.reason not in NOT_GRANTING
 
-    if not isinstance(policy, StoredPolicies) or await is_granted(requested.scope.path.removeprefix(own)):
+    needs_denial = route.endpoint not in _DEFAULT_ROUTES or len(paths) <= _NAMESPACES_SEARCHED_FOR_DENIAL_MAX
+    if needs_denial and await is_granted(named):
         return True
     subject = None if token.identity is None else token.identity.subject
     segments = (await policy.acl(txn, token.scope, token.policies, subject)).first_segments()
-    children = [path.removeprefix(own) for path in (await stored_namespaces(txn)).by_path if path.startswith(own)]
+    children = (path.removeprefix(own) for path in paths if path.startswith(own))
     candidates = (child for child in children if segments is None or child.partition("/")[0] in segments)
     async for child in paced(("", *candidates)):
-        if await is_granted(child):
+        if child != named and await is_granted(child):
             return True
     return False

@@ -457,3 +457,20 @@ async def test_global_key_of_an_excluded_namespace_is_not_reported_as_revoked() 
     assert (await revoke("unknown")).status < 300
     assert (await revoke(key.accessor)).status < 300
     assert not await key.works()
+
+
+async def test_default_policy_causes_no_search_of_many_namespaces() -> None:
+    node = await create_node()
+    for number in range(100):
+        await node.ask("update", f"sys/namespaces/n{number}")
+    default = (await issue(node, "service", "")).value
+    in_root = await create_caller(node, "", "sys/*")
+    in_team = await create_caller(node, "", "team/*")
+    data = {"lease_id": (await issue(node, "lease", "team/")).value}
+    for path in ("sys/leases/lookup", "sys/leases/renew", "sys/renew"):
+        with pytest.raises(NotFound):
+            await node.ask("update", path, data, token=default)
+        await node.ask("update", path, data, token=in_team)
+        await node.ask("update", path, data)
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", "sys/leases/revoke", data, token=in_root)
