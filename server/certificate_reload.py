@@ -91,10 +91,6 @@ class Certificates(Collector):
         """Return the kinds of loaded certificate that are not valid now."""
         return self._validity.failures(self._runtime.wall_clock())
 
-    def locks_out_clients(self) -> bool:
-        """Return whether no listener has a certificate that a new client would accept."""
-        return self._validity.locks_out_clients(self._runtime.wall_clock())
-
     def _note(self) -> None:
         self._validity = CertificateValidity(self._config)
         for port, tls in (("api", self._config.api.tls), ("cluster", self._config.cluster.tls)):

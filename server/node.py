@@ -570,7 +570,6 @@ class Node:
             probe=self._core.probe,
             guards=guards,
             confirm_audit_outage=self._auditing.confirm_outage,
-            locks_out_clients=self._certificates.locks_out_clients,
             reaches_leader=self._links.reaches_leader,
             on_change=self._service_changed,
         )

@@ -84,11 +84,8 @@ _CONTRADICTIONS: dict[str, tuple[Callable[[Probe], bool], float]] = {
     ),
     "ready, but served no read": (lambda probe: probe.ready and probe.is_outage, HANG_DELAY_S),
     # A stopping node fails its check on purpose, and serves until the load balancers have noticed.
-    # A connection that is already open outlives the certificate.
     "not ready, but served reads": (
-        lambda probe: (
-            not probe.ready and probe.read == Read.SERVED and probe.reason not in ("stopping", "certificate_expired")
-        ),
+        lambda probe: not probe.ready and probe.read == Read.SERVED and probe.reason != "stopping",
         DELAY_S,
     ),
 }

@@ -18,15 +18,14 @@ class _Validity(NamedTuple):
     """Unix times."""
 
     start_s: float
-    end_s: float
     chain_end_s: float
-    """Earlier than `end_s` if an issuer expires first."""
+    """The certificate's end, or an issuer's if that is earlier."""
 
     def includes(self, now_s: float) -> bool:
         return self.start_s <= now_s < self.chain_end_s
 
 
-_UNLIMITED = _Validity(-math.inf, math.inf, math.inf)
+_UNLIMITED = _Validity(-math.inf, math.inf)
 
 
 class CertificateValidity:
@@ -45,10 +44,6 @@ class CertificateValidity:
         kinds = {Check.PEER_CERTIFICATE: [self._peer], Check.API_CERTIFICATE: self._listeners}
         return [FailedCheck(check) for check, ports in kinds.items() if not all(port.includes(now_s) for port in ports)]
 
-    def locks_out_clients(self, now_s: float) -> bool:
-        """Return whether every TCP listener's own certificate has expired. Clients may know other issuers than ours."""
-        return now_s >= max((listener.end_s for listener in self._listeners), default=math.inf)
-
 
 def _read_validity(cert_file: str, ca_file: str) -> _Validity:
     try:
@@ -58,7 +53,6 @@ def _read_validity(cert_file: str, ca_file: str) -> _Validity:
         return _UNLIMITED  # the port rejects such a file, with a message that names the field
     return _Validity(
         start_s=leaf.not_valid_before_utc.timestamp(),
-        end_s=leaf.not_valid_after_utc.timestamp(),
         chain_end_s=_find_chain_end_s(leaf, issuers),
     )
 

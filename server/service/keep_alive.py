@@ -48,5 +48,4 @@ class KeepAlive:
                 self._grace_end_s = self._monotonic() + GRACE_S
             return self._monotonic() < self._grace_end_s
         self._grace_end_s = None
-        # Open connections still work after an expiry, and the other nodes' certificates often expire with this one.
-        return service.ready or service.reason is Reason.CERTIFICATE_EXPIRED
+        return service.ready

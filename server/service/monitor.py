@@ -92,7 +92,6 @@ class ServiceMonitor:
     state: returns the health state that follows from the seal, the leader and the cluster's role.
     guards: those of the request pipeline.
     confirm_audit_outage: returns whether no audit device accepts entries.
-    locks_out_clients: returns whether the certificates of the client listeners have expired.
     reaches_leader: returns whether a follower's calls to the leader succeed.
     on_change: called when a probe's result has changed.
     """
@@ -104,7 +103,6 @@ class ServiceMonitor:
         probe: Probe,
         guards: Guards,
         confirm_audit_outage: Callable[[], Awaitable[bool]],
-        locks_out_clients: Callable[[], bool],
         reaches_leader: Callable[[], bool],
         on_change: Callable[[], None],
     ) -> None:
@@ -112,7 +110,6 @@ class ServiceMonitor:
         self._probe = probe
         self._guards = guards
         self._confirm_audit_outage = confirm_audit_outage
-        self._locks_out_clients = locks_out_clients
         self._reaches_leader = reaches_leader
         self._on_change = on_change
         self._admission = RepeatedProbe(self._check_admission, self._changed, EVERY_S)
@@ -144,9 +141,7 @@ class ServiceMonitor:
                         await probe.has_result.wait()
 
     def _check_reads(self) -> Reason | None:
-        if reason := self._check_role() or self._admission.reason or self._barrier.reason:
-            return reason
-        return Reason.CERTIFICATE_EXPIRED if self._locks_out_clients() else None
+        return self._check_role() or self._admission.reason or self._barrier.reason
 
     def _check_role(self) -> Reason | None:
         try:

@@ -25,7 +25,6 @@ class Reason(enum.StrEnum):
     AUDIT_FAILED = "audit_failed"
     INCONSISTENT = "inconsistent"
     REJECTING = "rejecting"
-    CERTIFICATE_EXPIRED = "certificate_expired"
 
     DISK_LOW = "disk_low"
     FENCED = "fenced"
@@ -72,9 +71,6 @@ EXPLANATIONS: dict[str, Explanation] = {
         "repair it with `holdfast operator inconsistency`, as in docs/operations/inconsistent-records.md",
     ),
     Reason.REJECTING: Explanation("rejects every request", "see `requests_rejected` in its log"),
-    Reason.CERTIFICATE_EXPIRED: Explanation(
-        "is rejected by new clients, because its API certificate has expired", "renew the certificate, and send SIGHUP"
-    ),
     Reason.DISK_LOW: Explanation(
         "rejects writes, because the cluster's disk space is below the reserve", "free disk space, or delete data"
     ),

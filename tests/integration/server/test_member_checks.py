@@ -5,6 +5,7 @@ import shutil
 import signal
 import ssl
 import time
+import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
@@ -72,18 +73,24 @@ def test_worker_of_an_unready_node_closes_connections(tmp_path: Path) -> None:
 
 
 @pytest.mark.exhaustive
-def test_expired_certificate_makes_node_unready_until_it_is_renewed() -> None:
+def test_expired_certificate_is_reported_until_it_is_renewed_and_the_node_stays_ready() -> None:
     with running_cluster(1) as running, kept_connection(running) as get:
         (node,) = running.cluster.nodes
         eventually(lambda: get("sys/health") == (200, False), "the node is ready")
+
+        def is_reported() -> bool:
+            unverified = ssl._create_unverified_context()
+            with urllib.request.urlopen(f"https://{node.api_address}/v1/sys/seal-status", context=unverified) as status:
+                return b"api_certificate" in status.read()
+
         issued = datetime.now(UTC) - timedelta(days=1, seconds=-20)
         pki.renew_node(running.cluster.certs_dir, node.node_id, days=1, now=issued)
         node.signal(signal.SIGHUP)
-        eventually(lambda: get("sys/health") == (503, False), "the node is not ready", 90, every_s=0.5)
-        assert get("sys/mounts") == (200, False)
+        eventually(is_reported, "the expiry is reported", 90, every_s=0.5)
+        assert get("sys/health") == (200, False)
         pki.renew_node(running.cluster.certs_dir, node.node_id)
         node.signal(signal.SIGHUP)
-        eventually(lambda: get("sys/health") == (200, False), "the node is ready again")
+        eventually(lambda: not is_reported(), "the report ends")
 
 
 @pytest.mark.exhaustive

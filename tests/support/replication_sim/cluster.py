@@ -87,7 +87,6 @@ class _Unused:
     def failures(self) -> list[object]:
         return []
 
-    locks_out_clients = start
     stop = step = check = check_here = reload_if_changed = note_request = start
     available_bytes = 0
 

@@ -77,7 +77,7 @@ def issue(folder: Path, days: int) -> TlsFiles:
     return TlsFiles(cert_file=str(files.cert_file), key_file=str(files.key_file), ca_file=str(folder / "ca.crt"))
 
 
-def judge(day: int, api: TlsFiles, peer: TlsFiles, **settings: object) -> tuple[list[FailedCheck], bool]:
+def judge(day: int, api: TlsFiles, peer: TlsFiles, **settings: object) -> list[FailedCheck]:
     config = NodeConfig(
         node_id="node",
         data_dir="",
@@ -86,19 +86,19 @@ def judge(day: int, api: TlsFiles, peer: TlsFiles, **settings: object) -> tuple[
     )
     validity = CertificateValidity(config)
     now_s = (ISSUED + timedelta(days=day)).timestamp()
-    return validity.failures(now_s), validity.locks_out_clients(now_s)
+    return validity.failures(now_s)
 
 
-def test_clients_are_locked_out_only_if_every_listener_has_expired(tmp_path: Path) -> None:
+def test_certificate_check_covers_the_peer_port_and_every_listener(tmp_path: Path) -> None:
     short = issue(tmp_path, 10)
     long = issue(tmp_path, 30)
     other = ListenerConfig(bind="127.0.0.1:0", tls_cert_file=long.cert_file, tls_key_file=long.key_file)
-    assert judge(-1, short, long) == ([PEER, API], False)
-    assert judge(5, short, long) == ([], False)
-    assert judge(20, short, long) == ([API], True)
-    assert judge(20, long, short) == ([PEER], False)
-    assert judge(20, short, long, tls_disable=True) == ([], False)
-    assert judge(20, short, long, listeners=(other,)) == ([API], False)
+    assert judge(-1, short, long) == [PEER, API]
+    assert judge(5, short, long) == []
+    assert judge(20, short, long) == [API]
+    assert judge(20, long, short) == [PEER]
+    assert judge(20, short, long, tls_disable=True) == []
+    assert judge(20, short, long, listeners=(other,)) == [API]
 
 
 def test_expired_ca_fails_the_check_unless_the_bundle_has_its_renewal(tmp_path: Path) -> None:
@@ -110,9 +110,9 @@ def test_expired_ca_fails_the_check_unless_the_bundle_has_its_renewal(tmp_path: 
     builder = x509.CertificateBuilder(ca.subject, ca.subject, ca.public_key(), 1, ISSUED, ISSUED + timedelta(days=10))
     expired = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM)
     bundle.write_bytes(expired)
-    assert judge(20, tls, tls) == ([PEER, API], False)
+    assert judge(20, tls, tls) == [PEER, API]
     bundle.write_bytes(expired + renewed)
-    assert judge(20, tls, tls) == ([], False)
+    assert judge(20, tls, tls) == []
 
 
 async def test_unwritable_backup_directory_is_reported_until_it_is_repaired(tmp_path: Path) -> None:
@@ -149,7 +149,6 @@ async def test_backup_target_is_left_alone_while_contact_is_forbidden() -> None:
     [
         (Service(HealthState.STANDBY, Reason.LEADER_UNREACHABLE), True, True),
         (Service(HealthState.DR_SECONDARY, Reason.DR_SECONDARY), True, True),
-        (Service(HealthState.UNAVAILABLE, Reason.CERTIFICATE_EXPIRED), True, True),
         (Service(HealthState.NO_LEADER, Reason.NO_LEADER), True, False),
         (Service(HealthState.SEALED, Reason.SEALED), False, False),
     ],
