@@ -6,6 +6,7 @@ rate that `SharedFetch` allows.
 
 from __future__ import annotations
 
+import asyncio
 import json
 from base64 import urlsafe_b64decode
 from collections.abc import Mapping, Sequence
@@ -245,15 +246,29 @@ async def keys_for(
 async def _keys_of_pairs(
     ctx: HandlerContext, view: StorageView, config: Config, key_id: str, *, is_suspect: bool
 ) -> Sequence[Any]:
-    """Return the candidate keys of all key sets. One that is unavailable fails only the logins that may need it."""
-    keys, failure = list[Any](), None
-    for index, (url, ca_pem) in enumerate(config.jwks_pairs):
-        try:
-            source = Config(jwks_url=url, ca_pem=ca_pem)
-            keys += await keys_for(ctx, view, source, key_id, f"keys-{index}", is_suspect=is_suspect)
-        except Unavailable as error:
-            failure = error
-    if failure and not keys:
+    """Return the candidate keys of the key sets. One that is unavailable affects only the logins that may need it."""
+    sources = {f"keys-{index}": pair for index, pair in enumerate(config.jwks_pairs)}
+    with_key = [path for path in sources if is_suspect or _chosen(await find(view, path, Fetched), key_id)]
+    others = [path for path in sources if path not in with_key]
+
+    async def read(path: str) -> Sequence[Any]:
+        url, ca_pem = sources[path]
+        return await keys_for(ctx, view, Config(jwks_url=url, ca_pem=ca_pem), key_id, path, is_suspect=is_suspect)
+
+    keys: list[Any] = []
+    failure = None
+    for paths in (with_key, others):
+        # In sequence, the timeouts of two servers would use up the request's deadline.
+        for result in await asyncio.gather(*map(read, paths), return_exceptions=True):
+            if isinstance(result, Unavailable):
+                failure = result
+            elif isinstance(result, BaseException):
+                raise result
+            else:
+                keys += result
+        if keys:
+            return keys
+    if failure:
         raise failure
     return keys
 

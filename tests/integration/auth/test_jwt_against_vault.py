@@ -1,5 +1,6 @@
 """JWT and OIDC logins grant what they grant in a real Vault that has the same provider."""
 
+import threading
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -230,3 +231,41 @@ async def test_device_flow_uses_userinfo_and_the_advertised_method(vault: VaultS
     auth = await pair.node.auth(f"{pair.mount}/oidc/poll", {"state": pending["state"]}, token="")
     assert auth["identity_policies"] == ["ops"]
     assert provider.rejected_clients == 0
+
+
+async def test_login_with_a_known_key_does_not_wait_for_other_key_sets(provider: Issuer) -> None:
+    node = await CoreNode(methods=[JwtMethod()]).bootstrap()
+    node.time = time.time() + 1800
+    await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
+    await node.ask("update", "auth/jwt/role/app", {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "us"})
+    with issuer() as other:
+        other.rotate()  # to another key ID
+        pairs = [{"jwks_url": f"{server.url}/keys"} for server in (other, provider)]
+        await node.ask("update", "auth/jwt/config", {"jwks_pairs": pairs, "jwt_supported_algs": "ES256"})
+        node.time += 60
+        await node.auth("auth/jwt/login", {"role": "app", "jwt": signed(provider)}, token="")
+        assert other.asked == 1
+
+        other.keys = Issuer().keys
+        assert other.keys.keys() == provider.keys.keys()
+        await node.auth("auth/jwt/login", {"role": "app", "jwt": signed(other)}, token="")
+
+
+async def test_key_sets_are_fetched_concurrently(provider: Issuer, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await CoreNode(methods=[JwtMethod()]).bootstrap()
+    node.time = time.time() + 1800
+    pairs = [{"jwks_url": f"{provider.url}/{name}"} for name in ("first", "second")]
+    await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
+    await node.ask("update", "auth/jwt/role/app", {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "us"})
+    await node.ask("update", "auth/jwt/config", {"jwks_pairs": pairs, "jwt_supported_algs": "ES256"})
+    all_requested = threading.Barrier(len(pairs), timeout=10)
+    answer = provider.answer
+
+    def answer_together(path: str) -> bytes:
+        all_requested.wait()
+        return answer(path)
+
+    monkeypatch.setattr(provider, "answer", answer_together)
+    provider.rotate()
+    node.time += 60
+    await node.auth("auth/jwt/login", {"role": "app", "jwt": signed(provider)}, token="")
