@@ -112,6 +112,8 @@ class _TcpPool(Pool):
 
 def _open_socket(address: tuple[str, int | None], options: PoolOptions) -> socket.socket:
     """Connect for PyMongo, which takes no socket, and would give the first address all the time."""
+    if address[0].endswith(".sock"):  # only a plugin's own client: `_TcpPool` rejects it
+        return _library_connection(address, options)
     remaining_s = _csot.remaining()
     return open_socket(
         address[0],
@@ -122,6 +124,7 @@ def _open_socket(address: tuple[str, int | None], options: PoolOptions) -> socke
     )
 
 
+_library_connection = pool_shared._create_connection  # noqa: SLF001
 pool_shared._create_connection = _open_socket  # noqa: SLF001
 
 
