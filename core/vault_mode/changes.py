@@ -96,6 +96,11 @@ RIGHTS: Sequence[Change] = (
         "It deletes expired issuers, so a policy that allows `tidy` or `config/auto-tidy` also allows that.",
     ),
     Change(
+        "OIDC UserInfo",
+        "It supplies only the claims that the ID token lacks.",
+        "Its claims also replace those of the ID token.",
+    ),
+    Change(
         "LDAP letter case",
         "A group alias must have the directory's spelling or be in lower case, as a token's `username` is.",
         "An alias that is written in this mode matches in any case. On Vault's API, a token has the name as typed.",
