@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from holdfast.proto.errors import NotFound
+
 _READ_ROUTES = ("data", "metadata", "subkeys")
 
 VAULT_ROUTES = (*_READ_ROUTES, "delete", "undelete", "destroy")
@@ -65,3 +67,13 @@ class KvPath(NamedTuple):
         """Return the path without one of Vault's routes. The other routes are more likely the names of folders."""
         route, _, name = self.relative.partition("/")
         return self.mount + (name if route in VAULT_ROUTES else self.relative)
+
+
+def missing_secret() -> NotFound:
+    """Return the error for a secret that does not exist. It has no details: to a gateway, those mean "no route"."""
+    return NotFound(NO_SECRET, field="path")
+
+
+def is_missing_secret(error: NotFound) -> bool:
+    """Return whether the secret itself is missing, and not a version, a mount or a namespace."""
+    return error.field == "path"

@@ -318,3 +318,10 @@ def from_wire(
     """
     cls = BY_REASON.get(reason, HoldfastError)
     return cls(message, field=field, retry_after_ms=retry_after_ms, details=details)
+
+
+LOGIN_METHOD = "refused_by"
+"""The detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
+
+DENIED_BY_POLICIES: Mapping[str, str] = {"denied_by": "policies"}
+"""The details of a PermissionDenied that another policy would resolve, unlike a lockout or a missing MFA code."""

@@ -9,9 +9,8 @@ import click
 
 from holdfast.client.cli.output import Format, plain, to_json
 from holdfast.client.local_errors import LocalError
-from holdfast.common.error_details import DENIED_BY_POLICIES, LOGIN_METHOD
 from holdfast.proto import errors
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import DENIED_BY_POLICIES, LOGIN_METHOD, HoldfastError
 
 EXIT_LOCAL = 1
 EXIT_REMOTE = 2

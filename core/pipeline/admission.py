@@ -17,7 +17,6 @@ from typing import Any
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.common.error_details import DENIED_BY_POLICIES
 from holdfast.core import tokens
 from holdfast.core.binary.translation import PLUGIN_AUTH
 from holdfast.core.drill import check_not_drill
@@ -56,6 +55,7 @@ from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import (
+    DENIED_BY_POLICIES,
     FailedPrecondition,
     Fatal,
     HoldfastError,

@@ -15,7 +15,6 @@ from typing import NamedTuple
 import msgspec
 import structlog
 
-from holdfast.common.error_details import LOGIN_METHOD
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used
 from holdfast.core.pipeline.admission import Admission
@@ -33,6 +32,7 @@ from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.plugin import LoginDenied
 from holdfast.core.request import Response
 from holdfast.proto.errors import (
+    LOGIN_METHOD,
     FailedPrecondition,
     Fatal,
     HoldfastError,

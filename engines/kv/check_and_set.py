@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.common.error_details import missing_secret
+from holdfast.common.kv_paths import missing_secret
 from holdfast.engines.kv.secret import Secret
 from holdfast.proto.errors import AlreadyExists, Conflict, InvalidArgument
 

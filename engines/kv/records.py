@@ -21,7 +21,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_worker
-from holdfast.common.error_details import missing_secret
+from holdfast.common.kv_paths import missing_secret
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.engines.kv import last_access as accesses

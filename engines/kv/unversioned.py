@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_codec, json_worker
-from holdfast.common.error_details import missing_secret
+from holdfast.common.kv_paths import missing_secret
 from holdfast.core.plugin import Duration, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.bad_records import BadRecord, NewerRecord, undecodable
 from holdfast.core.plugin.effects import Effect, with_effects

@@ -10,8 +10,8 @@ from typing import Any
 import msgspec
 
 from holdfast.common import json_worker
-from holdfast.common.error_details import is_missing_secret
 from holdfast.common.json_codec import parse_object
+from holdfast.common.kv_paths import is_missing_secret
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS

@@ -9,7 +9,6 @@ from collections.abc import Container, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import urlencode
 
-from holdfast.common.error_details import LOGIN_METHOD
 from holdfast.core.binary.translation import PLUGIN_DATA, PLUGIN_STATUS
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.mounts.table import NO_ROUTE
@@ -19,6 +18,7 @@ from holdfast.gateways.vault.requests import WITH_BODY, WRITING
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND, VaultResponse, encoded
 from holdfast.gateways.vault.wrapping import TAKES_WRAPPING_TOKEN
 from holdfast.proto.errors import (
+    LOGIN_METHOD,
     AlreadyExists,
     AlreadyInitialized,
     Conflict,

@@ -22,8 +22,7 @@ from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
-from holdfast.common.error_details import is_missing_secret
-from holdfast.common.kv_paths import NO_SECRET
+from holdfast.common.kv_paths import NO_SECRET, is_missing_secret
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, mount_option, pass_a
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.pages import count_secrets, full_path, pages, preview_option, print_line
 from holdfast.client.cli.kv.paths import locate, short_path_hint
-from holdfast.common.error_details import is_missing_secret
+from holdfast.common.kv_paths import is_missing_secret
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 _source = click.argument("source", shell_complete=completers.kv_paths)

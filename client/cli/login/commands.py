@@ -16,8 +16,7 @@ from holdfast.client.cli.responses import envelope
 from holdfast.client.cli.text import input_line
 from holdfast.client.config import checked_token, lookup, write_token_file
 from holdfast.client.local_errors import LocalError
-from holdfast.common.error_details import LOGIN_METHOD
-from holdfast.proto.errors import NotFound, Unauthenticated
+from holdfast.proto.errors import LOGIN_METHOD, NotFound, Unauthenticated
 
 if TYPE_CHECKING:
     from holdfast.client.results import LogicalResponse

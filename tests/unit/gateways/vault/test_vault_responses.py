@@ -6,7 +6,6 @@ import msgspec
 import pytest
 
 from holdfast.common import json_codec
-from holdfast.common.error_details import LOGIN_METHOD
 from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.mounts.table import NO_ROUTE, Kind, MountTable, new_mount
 from holdfast.core.pipeline.failures import FAILED_IN
@@ -18,6 +17,7 @@ from holdfast.gateways.vault.differences import explain_unsupported
 from holdfast.gateways.vault.health import health_response
 from holdfast.gateways.vault.responses import NO_CONTENT, NOT_FOUND
 from holdfast.proto.errors import (
+    LOGIN_METHOD,
     AlreadyExists,
     AlreadyInitialized,
     Conflict,
