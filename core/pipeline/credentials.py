@@ -66,7 +66,7 @@ async def locate_credential(
             return NamespacePath(inner.scope, route.mount_path + route.path.removesuffix(credential) + inner.path)
     if name == "token":
         search = scope_of_token(txn, credential, requested=requested.scope, caller=caller, now=now)
-    elif name == "lease_id" and await txn.unchecked(find_id(txn, requested.scope, credential)):
+    elif name == "lease_id" and await txn.unchecked(find_id(txn, requested.scope, credential)) is not None:
         return requested  # the usual renewal, whose cost must not depend on the number of namespaces
     elif not await _needs_search(txn, route, requested, token, policy):
         return requested
