@@ -273,7 +273,9 @@ def parse_url(target: Target, password: str) -> dict[str, Any]:
             field="connection_url",
         )
     # Statements are sent as UTF-8. With a database's own SQL_ASCII, the library would also return names as bytes.
-    return {"application_name": "holdfast", **parameters, "gssencmode": "disable", "client_encoding": "UTF8"}
+    if re.sub("[^a-z0-9]", "", parameters.get("client_encoding", "").lower()) in ("", "auto", "sqlascii"):
+        parameters["client_encoding"] = "UTF8"
+    return {"application_name": "holdfast", **parameters, "gssencmode": "disable"}
 
 
 def _check_host_access(parameters: dict[str, Any]) -> None:

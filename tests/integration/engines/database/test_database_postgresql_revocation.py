@@ -267,3 +267,14 @@ async def test_user_is_issued_and_revoked_in_any_database_encoding(server: Postg
         assert session.execute(comment).fetchall() == [("café",)]
     await revoke(rig, lease_id)
     assert server.users() == set()
+
+
+@pytest.mark.parametrize(("encoding", "client"), [("MULE_INTERNAL", "LATIN1"), ("UTF8", "sql_ascii")])
+async def test_user_is_revoked_with_a_client_encoding_in_the_url(server: Postgres, encoding: str, client: str) -> None:
+    rig = await started(server)
+    server.sql(f'CREATE DATABASE "{encoding}" ENCODING {encoding} TEMPLATE template0 OWNER manager')
+    url = server.url.replace("/postgres?", f"/{encoding}?client_encoding={client}&")
+    await configure(rig, connection_url=url, password="manager")
+    lease_id, _ = await issue(rig)
+    await revoke(rig, lease_id)
+    assert server.users() == set()
