@@ -20,6 +20,8 @@ def client_context(*, cafile: str | Path | None = None, cadata: str | None = Non
     """Return a context that verifies the chain and the host name against the given CAs, or else the system's.
 
     Raises OSError (including ssl.SSLError) or ValueError if the CAs cannot be loaded."""
+    if cadata:  # Python accepts only ASCII, also in a bundle's comments. Empty data would select the system's CAs.
+        cadata = cadata.encode("ascii", "ignore").decode() or " "
     context = ssl.create_default_context(cafile=cafile, cadata=cadata)  # noqa: TID251
     context.verify_flags = VERIFY_FLAGS
     return context

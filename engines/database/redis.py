@@ -164,7 +164,7 @@ def _tls_context(server: _Server, config: Config) -> ssl.SSLContext | None:
     if not server.tls:
         return None
     try:
-        context = client_context(cadata=server.ca_cert.encode("ascii", "ignore").decode() or " ")
+        context = client_context(cadata=server.ca_cert)
     except (ssl.SSLError, ValueError):
         raise InvalidArgument("ca_cert contains no PEM-encoded certificate", field="ca_cert") from None
     if server.insecure_tls:
