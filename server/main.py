@@ -57,7 +57,8 @@ def cli(context: click.Context, config: Path | None, *, check_config: bool) -> N
       holdfastd dev
     """
     if context.invoked_subcommand is not None:
-        proxy.export(None)  # only a node's configuration can select the proxy variables
+        if context.invoked_subcommand != "server":
+            proxy.export(None)  # only a node's configuration can select the proxy variables
         if config is not None or check_config:
             raise click.UsageError(f"--config and --check-config cannot be used with '{context.invoked_subcommand}'.")
         return
@@ -231,6 +232,7 @@ def server(context: click.Context, /, config: tuple[Path, ...], **flags: Any) ->
     log = {name: flags[f"log_{name}"] for name in ("level", "format") if flags[f"log_{name}"]}
     if config:
         context.exit(_run(config[0], log))
+    proxy.export(None)
     _run_dev(
         {"level": os.environ.get("VAULT_LOG_LEVEL", "").lower() or "warning", "format": "console", **log},
         listen_address=flags["dev_listen_address"],

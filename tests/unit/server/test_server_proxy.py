@@ -24,8 +24,14 @@ INHERITED = "http://127.0.0.1:1"
         (ProxySettings(url=URL, no_proxy=("corp.example",)), True, INHERITED, Proxy(URL, ("corp.example",))),
     ],
 )
+@pytest.mark.parametrize("command", [[], ["server"]])
 def test_configuration_selects_the_proxy(
-    settings: ProxySettings | None, has_vault_mode: bool, variable: str, expected: Proxy | None, tmp_path: Path
+    command: list[str],
+    settings: ProxySettings | None,
+    has_vault_mode: bool,
+    variable: str,
+    expected: Proxy | None,
+    tmp_path: Path,
 ) -> None:
     config = mock.Mock(outbound_proxy=settings, vault_mode=has_vault_mode, data_dir=str(tmp_path))
     with (
@@ -41,6 +47,6 @@ def test_configuration_selects_the_proxy(
         mock.patch("holdfast.server.lifecycle.run", mock.Mock()),
         mock.patch("holdfast.server.event_loop.run_loop", return_value=0),
     ):
-        assert CliRunner().invoke(main.cli, ["--config", str(tmp_path / "node.yaml")]).exit_code == 0
+        assert CliRunner().invoke(main.cli, [*command, "--config", str(tmp_path / "node.yaml")]).exit_code == 0
         assert node_proxy() == expected
         assert (os.environ.get("https_proxy"), os.environ.get("HTTPS_PROXY")) == (expected and expected.url, None)
