@@ -379,6 +379,7 @@ def test_sealing_is_acknowledged_once_the_other_workers_are_gone_even_if_stuck(r
     eventually(lambda: state_of(carrier) == "Z", "the last worker exits")
     with contextlib.closing((sealed := Connection(running, node)).http):
         assert sealed.ok("GET", "sys/seal-status")["sealed"]
+    with contextlib.closing((sealed := Connection(running, node)).http):  # a sealed node closes each connection
         assert sealed.send("GET", "secret/data/sealed")[0] == 503
     assert node.worker_pids == []
     running.unseal(node)
