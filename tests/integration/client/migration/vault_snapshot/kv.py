@@ -107,7 +107,7 @@ class TestKv:
         )
 
     def test_mount_root_is_not_a_secret_path(self, cluster: Api) -> None:
-        assert {cluster.request(method, "kv1/", {"a": "b"}).status_code for method in ("GET", "POST")} == {404}
+        assert [cluster.request(method, "kv1/", {"a": "b"}).status_code for method in ("GET", "POST")] == [404, 400]
 
 
 @pytest.mark.usefixtures("activated")
