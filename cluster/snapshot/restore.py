@@ -91,6 +91,13 @@ class _Plan(msgspec.Struct, frozen=True):
     """The records that add those of its data keys which this cluster lacks."""
 
 
+class _Staged(msgspec.Struct, frozen=True):
+    """A file that this node and these other members have unpacked."""
+
+    sha256: bytes
+    members: list[str]
+
+
 class Restorer:
     """Runs snapshot restores on the leader, one at a time.
 
@@ -143,46 +150,46 @@ class Restorer:
             plan = await self._plan(head, force=force)
             if plan.replace_keys:
                 self._surviving_revocations(head)  # fail before the file is distributed
-            merged, merged_at = plan.merge, self._key_revisions()
-            if merged:
-                own = merge.own_records(self._raft.state, self._seal.barrier)
-                spool = self._distribution.spool
-                sha256 = await self._distribution.work(partial(merge.merge, spool, sha256, head.metadata, own))
-            await self._distribution.prepare(sha256, [self._node_id if merged else holder])
-            prepared, unprepared = await self._prepare_members(sha256, self._distribution.others())
-            marker = await self._consensus.get(MARKER_KEY)
-            plan = await self._plan(head, force=force)  # the keys may have been rotated meanwhile
-            replace_keys = plan.replace_keys
-            if plan.merge != merged or (merged and merged_at != self._key_revisions()):
-                raise Conflict("the keys changed while the restore was prepared; nothing was restored: try again")
-            keyring = await self._consensus.get(KEYRING_KEY)
-            assert keyring is not None, "its keys were compared"
-            retained = Precondition(MARKER_KEY, 0 if marker is None else marker.revision)
-            # The key checks must still hold when the entry is applied.
-            restoration = Restoration(sha256, replace_keys, (Precondition(KEYRING_KEY, keyring.revision), retained))
-            if replace_keys:
-                restoration = self._with_revocations(restoration, head)
-            elif plan.retained:
-                restoration = msgspec.structs.replace(
-                    restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES
-                )
-            restoration = with_copy_records(restoration, self._raft.state, head.seal, drill=drill)
-            async with self._raft.exclusive(timeout_s=BARRIER_TIMEOUT_S):  # no lease is issued after the comparison
+            staged_at = self._key_revisions()
+            staged = await self._stage(sha256, head, plan, self._distribution.others())
+            # From here on, no key is rotated and no lease is issued.
+            async with self._raft.exclusive(timeout_s=BARRIER_TIMEOUT_S):
+                checked_at = self._key_revisions()
+                was_merged = plan.merge
+                plan = await self._plan(head, force=force)
+                if plan.merge != was_merged or (plan.merge and staged_at != checked_at):
+                    staged = await self._stage(sha256, head, plan, staged.members)
+                restoration = self._restoration(staged.sha256, head, plan, checked_at)
+                restoration = with_copy_records(restoration, self._raft.state, head.seal, drill=drill)
                 restoration = await self._amend(restoration, head)
-                if restoration.sha256 != sha256:
-                    await self._distribution.prepare(restoration.sha256, [self._node_id])
-                    prepared, failed = await self._prepare_members(restoration.sha256, prepared[1:])
-                    unprepared += failed
+                if restoration.sha256 != staged.sha256:
+                    staged = await self._distribute(restoration.sha256, staged.members)
                 index, safety_copy = await self._append(restoration, head, skip_safety_copy=skip_safety_copy)
             return Restored(
-                index,
-                head.metadata.index,
-                replace_keys,
-                tuple(prepared),
-                tuple(unprepared),
-                in_drill(self._raft.state),
-                safety_copy,
+                index=index,
+                snapshot_index=head.metadata.index,
+                keys_replaced=plan.replace_keys,
+                prepared=(self._node_id, *staged.members),
+                unprepared=tuple(member for member in self._distribution.others() if member not in staged.members),
+                drill=in_drill(self._raft.state),
+                safety_copy=safety_copy,
             )
+
+    async def _stage(self, sha256: bytes, head: Head, plan: _Plan, members: Sequence[str]) -> _Staged:
+        """Distribute the file, with this cluster's own records if the plan merges them."""
+        if plan.merge:
+            own = merge.own_records(self._raft.state, self._seal.barrier)
+            spool = self._distribution.spool
+            sha256 = await self._distribution.work(partial(merge.merge, spool, sha256, head.metadata, own))
+        return await self._distribute(sha256, members)
+
+    def _restoration(self, sha256: bytes, head: Head, plan: _Plan, unchanged: tuple[Precondition, ...]) -> Restoration:
+        restoration = Restoration(sha256, plan.replace_keys, unchanged)
+        if plan.replace_keys:
+            return self._with_revocations(restoration, head)
+        if plan.retained:
+            return msgspec.structs.replace(restoration, overrides=plan.retained, format=FORMAT_WITH_OVERRIDES)
+        return restoration
 
     async def _amend(self, restoration: Restoration, head: Head) -> Restoration:
         """Return a restore that keeps what is known about external systems, or records that it cannot."""
@@ -236,8 +243,8 @@ class Restorer:
             return index, ""
         return index, copy.describe(_UNSEAL_FIRST, _WITHOUT_KEYS) if restoration.replace_keys else copy.describe()
 
-    def _key_revisions(self) -> tuple[int, int]:
-        return self._raft.state.revision(KEYRING_KEY), self._raft.state.revision(MARKER_KEY)
+    def _key_revisions(self) -> tuple[Precondition, ...]:
+        return tuple(Precondition(key, self._raft.state.revision(key)) for key in (KEYRING_KEY, MARKER_KEY))
 
     async def _plan(self, head: Head, *, force: bool) -> _Plan:
         """Decide whose keys the cluster has after the restore.
@@ -369,8 +376,9 @@ class Restorer:
             return "the snapshot needs data keys that this cluster does not have"
         return ""
 
-    async def _prepare_members(self, sha256: bytes, members: Sequence[str]) -> tuple[list[str], list[str]]:
-        """Stage the file on other members. Raise Unavailable unless a majority of the voters succeeds."""
+    async def _distribute(self, sha256: bytes, members: Sequence[str]) -> _Staged:
+        """Stage the file here and on other members. Raise Unavailable unless a majority of the voters succeeds."""
+        await self._distribution.prepare(sha256, [self._node_id])
         outcomes = await asyncio.gather(*(self._prepare_one(member, sha256) for member in members))
         prepared = [self._node_id, *(member for member, done in zip(members, outcomes, strict=True) if done)]
         voters = _voters(self._consensus.status())
@@ -379,7 +387,7 @@ class Restorer:
                 "the snapshot could not be copied to a majority of the nodes; nothing was changed: check that"
                 " they are running, reachable and have free disk space, then try again"
             )
-        return prepared, [member for member in members if member not in prepared]
+        return _Staged(sha256, prepared[1:])
 
     async def _prepare_one(self, member: str, sha256: bytes) -> bool:
         try:

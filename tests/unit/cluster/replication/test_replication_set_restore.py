@@ -1,5 +1,6 @@
 """Restoring a snapshot that another cluster of the same replication set saved. Virtual time."""
 
+from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
@@ -67,3 +68,28 @@ async def test_forced_restore_never_takes_the_identity_of_a_known_cluster(tmp_pa
         await paris.follow(london)
         with pytest.raises(FailedPrecondition, match="a second Paris"):
             await restore(london, file, tmp_path, force=True)
+
+
+@pytest.mark.parametrize("saved_by", ["London", "Paris", "Unrelated"])
+@virtual
+async def test_key_rotation_while_a_restore_is_prepared_does_not_fail_it(saved_by, tmp_path, monkeypatch) -> None:
+    async with clusters("London", "Paris", "Unrelated", keys=True) as (london, paris, unrelated):
+        for cluster in (london, unrelated):
+            await cluster.put("shared/x", b"night")
+        await paris.follow(london)
+        file = await save({"London": london, "Paris": paris, "Unrelated": unrelated}[saved_by])
+        await london.put("shared/x", b"damaged")
+        exclusive = london.raft.exclusive
+
+        @asynccontextmanager
+        async def after_a_rotation(**options):
+            await london.rotate()
+            async with exclusive(**options):
+                yield
+
+        monkeypatch.setattr(london.raft, "exclusive", after_a_rotation)
+        if (await restore(london, file, tmp_path, force=True)).keys_replaced:
+            london.shares = unrelated.shares
+        await london.restart()
+        assert await london.get("shared/x") == b"night"
+        await london.decrypt_everything()
