@@ -21,6 +21,9 @@ from holdfast.core.audit.broker import AuditBroker
 
 pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.modes", "tiers.durations"]
 
+# These suites start a contained machine, and are collected only when the command line names them.
+collect_ignore = ["pods", "systemd"]
+
 # Examples are deterministic, so a new failure is caused by the change under test. `make test-all` runs more examples,
 # and --hypothesis-profile=explore draws random ones.
 settings.register_profile("few", deadline=None, derandomize=True, max_examples=USUALLY)

@@ -5,7 +5,6 @@ a function that replaces it. Exported variables carry over between blocks.
 """
 
 import os
-import re
 import shlex
 import socket
 import subprocess
@@ -16,16 +15,14 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support.kube_server import KubeServer, kube_server
 from support.moto_server import ENVIRONMENT, moto_server
 from support.page_shell import PageShell
 from support.pods import private_network
-from support.prerequisites import ROOT, require
+from support.prerequisites import require
 from support.running import eventually, eventually_passes
+from support.tutorial_steps import check_output, steps
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "ip")]
-
-STEP = re.compile(r"(?:<!-- try: ([\w-]+) -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```)?", re.DOTALL)
 
 
 class Tutorial:
@@ -46,12 +43,7 @@ class Tutorial:
         return process
 
     def follow(self, page: str, stand_ins: Mapping[str, Callable[[], None]]) -> None:
-        text = (ROOT / f"docs/getting-started/{page}.md").read_text()
-        for placeholder, value in self.replacements.items():
-            assert placeholder in text
-            text = text.replace(placeholder, value)
-        assert "```" not in STEP.sub("", text), "every block is a step or its output"
-        for mode, code, expected in STEP.findall(text):
+        for mode, code, expected in steps(page, self.replacements):
             if not mode:
                 self.check(code, expected)
             elif mode == "repeat":
@@ -63,12 +55,7 @@ class Tutorial:
                 stand_ins[mode]()
 
     def check(self, code: str, expected: str) -> None:
-        """Run a block. Its output must have the expected lines in order, with any width of columns."""
-        output = self.shell.run(f". ./exports\n{code}\nexport -p > exports")
-        lines = (" ".join(line.split()) for line in output.splitlines())
-        for wanted in expected.splitlines():
-            pattern = ".*".join(map(re.escape, " ".join(wanted.split()).split("…")))
-            assert wanted == "…" or any(re.fullmatch(pattern, line) for line in lines), f"{code}\n{wanted}\n{output}"
+        check_output(self.shell.run(f". ./exports\n{code}\nexport -p > exports"), expected)
 
 
 @pytest.fixture
@@ -124,49 +111,3 @@ def test_production_cluster_tutorial(tutorial: Tutorial) -> None:
         holdfast policy list
     """)
     assert {"default", "later"} & set(output.split()) == {"default"}
-
-
-def start_sidecar(tutorial: Tutorial, api: KubeServer) -> None:
-    """Do the kubelet's work for the stored Deployment: fill the volumes, start the sidecar, and wait for its probe."""
-    pod = api.ask("/apis/apps/v1/namespaces/shop/deployments/web")["spec"]["template"]["spec"]
-    (sidecar,), (application,), namespace = pod["initContainers"], pod["containers"], "/api/v1/namespaces/shop"
-    folders = {mount["name"]: Path(mount["mountPath"]) for mount in sidecar["volumeMounts"]}
-    assert [Path(mount["mountPath"]) for mount in application["volumeMounts"]] == [folders["secrets"]]
-    for volume in pod["volumes"]:
-        files = {}
-        if "configMap" in volume:
-            files = api.ask(f"{namespace}/configmaps/{volume['configMap']['name']}")["data"]
-        elif "projected" in volume:
-            source = volume["projected"]["sources"][0]["serviceAccountToken"]
-            request = {"spec": {"audiences": [source["audience"]]}}
-            token = api.ask(f"{namespace}/serviceaccounts/{pod['serviceAccountName']}/token", request)
-            files = {source["path"]: token["status"]["token"]}
-        folders[volume["name"]].mkdir(parents=True)
-        for name, content in files.items():
-            (folders[volume["name"]] / name).write_text(content)
-    tutorial.start(shlex.join(sidecar["command"]))
-    eventually_passes(partial(tutorial.shell.run, shlex.join(sidecar["startupProbe"]["exec"]["command"])), "the probe")
-
-
-@pytest.mark.exhaustive
-@pytest.mark.requires("kubectl", "kube-controller-manager", "vault")
-def test_kubernetes_application_tutorial(tutorial: Tutorial) -> None:
-    home = tutorial.home
-    for program in ("kubectl", "kube-controller-manager", "vault"):
-        (home / "bin" / program).symlink_to(require(program))
-    tutorial.start("holdfast server -dev -dev-tls -dev-tls-cert-dir=. -dev-root-token-id=root -dev-no-store-token")
-    (home / "ca.crt").symlink_to("vault-ca.pem")
-    api = tutorial.stack.enter_context(kube_server(home))
-    kubeconfig = api.write_kubeconfig(home / "kubeconfig")
-    tutorial.start(
-        "kube-controller-manager --kubeconfig=kubeconfig --controllers=serviceaccount-token --leader-elect=false"
-        " --secure-port=0 --service-account-private-key-file=accounts.key"
-    )
-    eventually(partial(is_listening, "127.0.0.1"), "the node listens")
-    tutorial.check(f"export KUBECONFIG={kubeconfig} VAULT_TOKEN=root", "")  # the agent does not get these
-    tutorial.replacements = {
-        "vault.example.com": "127.0.0.1",
-        "/vault/": f"{home}/pod/",
-        "kubectl -n shop exec deployment/web -c web -- ": "",
-    }
-    tutorial.follow("kubernetes-application", {"start-pod": partial(start_sidecar, tutorial, api)})

@@ -29,6 +29,8 @@ _FILES = {
     "valkey": [_VENV / "valkey/bin/valkey-server"],
     "actionlint": [_VENV / "actionlint/bin/actionlint"],
     "consul": [_VENV / "consul/bin/consul"],
+    "coredns": [_VENV / "coredns/bin/coredns"],
+    "pod-images": [_VENV / "pod-images"],  # built by `make test-pods`
     "vault-1.1": [_VENV / "vault-1.1/bin/vault"],
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],

@@ -36,6 +36,7 @@ PARTS = {
     "random-migrations": "make random-migrations",
     "compare-histories": "make compare-histories",
     "network-matrix": "make network-matrix ROWS=",
+    "pods": "make test-pods",
     "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",
