@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods clean
+.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -203,6 +203,9 @@ $(VENV)/bench-plugin: $(wildcard tests/plugins/*) | dev
 
 bench-isolation: dev ## outages, a noisy tenant, a rollout and overload, beside Vault (ISOLATION=more options)
 	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks isolation $(ISOLATION)
+
+bench-sites: dev ## five nodes in three distant sites, beside Vault; needs root (SITES=more options)
+	@PATH="$(abspath $(VENV))/vault/bin:$$PATH" $(BIN)/python -m holdfast.benchmarks sites $(SITES)
 
 bench-fleet: PARTS = main reads release
 bench-fleet: dev $(if $(filter other all,$(PARTS)),$(VENV)/bench-plugin) ## measure the targets, and write benchmarks/RESULTS.md: about 25 minutes (PARTS=other parts, FLEET=more options)

@@ -20,6 +20,7 @@ from holdfast.benchmarks.requests import requests
 from holdfast.benchmarks.results import results
 from holdfast.benchmarks.run import run
 from holdfast.benchmarks.scale import scale
+from holdfast.benchmarks.sites.command import sites
 from holdfast.benchmarks.stalls import stalls
 from holdfast.benchmarks.vault_snapshot.command import vault_snapshot
 
@@ -31,6 +32,7 @@ def main() -> None:
     \b
     Examples:
       holdfast-bench fleet
+      holdfast-bench sites
       holdfast-bench run
       holdfast-bench run get put --server holdfast --server holdfast@HEAD~1
       holdfast-bench calls
@@ -48,6 +50,7 @@ def main() -> None:
 
 
 main.add_command(fleet)
+main.add_command(sites)
 main.add_command(run)
 main.add_command(calls)
 main.add_command(scale)

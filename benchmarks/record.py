@@ -279,6 +279,7 @@ class Step:
     snapshot_s: float
     snapshot_mib: float
     series: Sequence[Series]
+    idle_cores: float | None = None
 
     def p95_ms(self, workload: str) -> float:
         """Return the p95 latency of a workload at this size."""

@@ -50,6 +50,7 @@ def _figures(step: Step) -> dict[str, float]:
         "written per second while loading": step.secrets / step.load_s,
         "CPU µs per write while loading, all nodes": step.load_cpu_s / step.secrets * 1e6,
         "memory of all nodes, MiB": step.resident_mib,
+        **({} if step.idle_cores is None else {"idle CPU time of all nodes, % of a core": step.idle_cores * 100}),
         "disk of all nodes, MiB": step.disk_mib,
         "restart of all nodes until they serve, s": step.restart_s,
         "snapshot saved, s": step.snapshot_s,
@@ -140,6 +141,8 @@ def _measure_clusters(
     _wait_until_idle(clusters.values())
     servers = list(clusters.values())
     series = [result for workload in _workloads(clusters) for result in compare(servers, workload, plan, say)]
+    say("measuring the idle nodes")
+    idle_cores = _measure_idle_cores(clusters, 20 * plan.seconds)
     steps = []
     for (secrets, cluster), (load_s, load_cpu_s) in zip(clusters.items(), loads, strict=True):
         say(f"{cluster.name}: a snapshot")
@@ -158,9 +161,16 @@ def _measure_clusters(
                 snapshot_s=snapshot_s,
                 snapshot_mib=snapshot_mib,
                 series=[result for result in series if result.server == cluster.name],
+                idle_cores=idle_cores[secrets],
             )
         )
     return steps
+
+
+def _measure_idle_cores(clusters: Mapping[int, StartedHoldfast], seconds: float) -> dict[int, float]:
+    before_s = {secrets: cpu_s(cluster.pids()) for secrets, cluster in clusters.items()}
+    time.sleep(seconds)
+    return {secrets: (cpu_s(cluster.pids()) - before_s[secrets]) / seconds for secrets, cluster in clusters.items()}
 
 
 def _load(cluster: StartedHoldfast, secrets: int, loading: tuple[int, int], say: Say) -> tuple[float, float]:

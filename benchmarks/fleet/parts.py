@@ -80,6 +80,12 @@ _RELEASE = Part(
     workers=2,
     servers_with_workers=("holdfast", f"holdfast@{RELEASE}"),
 )
+_REGRESSION = Part(
+    "The fleet mix and writes beside 0.5.0",
+    _select("get-fleet", "put"),
+    size=_TENTH,
+    servers=("holdfast", "holdfast@0.5.0"),
+)
 _WORKERS = Part(
     "Workers with the whole fleet",
     {name: kinds for name, kinds in DEFAULT_SERVERS.items() if "workers" in kinds},
@@ -105,6 +111,7 @@ PARTS = {
     "main": _MAIN,
     "reads": _READS,
     "release": _RELEASE,
+    "regression": _REGRESSION,
     "single": _SINGLE,
     "workers": _WORKERS,
     "recovery": _RECOVERY,

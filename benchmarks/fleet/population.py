@@ -20,6 +20,7 @@ from holdfast.benchmarks.isolation.kubernetes import kubernetes_mount_in_thread
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.servers import plugin
 from holdfast.benchmarks.servers.fixtures import ENCRYPT, IMPORT
+from holdfast.benchmarks.servers.grpc_calls import GrpcCalls
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.benchmarks.wire.contract import Call
 
@@ -157,6 +158,11 @@ class Fleet:
     def renew(self, instance: int) -> Call:
         """Build the renewal of an instance's token."""
         return build_request("auth/token/renew-self", self._tokens[instance], {}, '"client_token"')
+
+    def watch(self, instance: int) -> Call:
+        """Build an instance's gRPC watch of its application's secrets and of the secret HOT."""
+        paths = [self._path(instance, secret) for secret in range(self.size.secrets_each)]
+        return GrpcCalls(replace(self.cluster.access, token=self._tokens[instance])).watch_paths([HOT, *paths])
 
     def _path(self, instance: int, secret: int) -> str:
         return f"apps/{instance % self.size.policies}/s{secret}"

@@ -78,7 +78,11 @@ class GrpcCalls:
         return self._page(folder, names, "")
 
     def watch(self, number: int) -> Call:
-        request = kv_pb2.WatchRequest(paths=[sample_secrets.path(number)], heartbeat=Duration(seconds=60))
+        return self.watch_paths([sample_secrets.path(number)], heartbeat_s=60)
+
+    def watch_paths(self, paths: Sequence[str], *, heartbeat_s: int = 0) -> Call:
+        """Build a watch of several secrets. heartbeat_s: 0 for the server's default."""
+        request = kv_pb2.WatchRequest(paths=paths, heartbeat=Duration(seconds=heartbeat_s) if heartbeat_s else None)
         return Call(_KV + b"Watch", self._headers, _framed(request), lambda _response: "", lasting=True)
 
     def login_machine(self, then_get: Sequence[int] = ()) -> Call:

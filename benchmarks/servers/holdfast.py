@@ -18,6 +18,7 @@ from holdfast.benchmarks.servers import checkout
 from holdfast.benchmarks.servers.contract import WITH_WORKERS, ServerError
 from holdfast.benchmarks.servers.fixtures import prepare
 from holdfast.benchmarks.servers.grpc_calls import GrpcCalls
+from holdfast.benchmarks.servers.network import Network
 from holdfast.benchmarks.servers.plugin import install_plugin
 from holdfast.benchmarks.wire.contract import Connection
 from holdfast.benchmarks.wire.http2 import Http2Connection
@@ -92,6 +93,7 @@ class StartedHoldfast(Holdfast):
         plugin: Path | None = None,
         vault_mode: bool = False,
         launcher: Sequence[str] = (),
+        network: Network | None = None,
     ) -> None:
         """Start the nodes, from the commit `ref` if it is given.
 
@@ -107,6 +109,9 @@ class StartedHoldfast(Holdfast):
         self.workers = workers
         self._folder = folder
         self.cluster = _create_cluster(folder, nodes, ref)
+        self._network = network
+        if network is not None:
+            network.route(self.cluster)
         for node in self.cluster.nodes:
             node.daemon[:1] = [python or node.daemon[0], *launcher]
         settings: dict[str, object] = {"workers": workers} if workers else {}
@@ -117,8 +122,7 @@ class StartedHoldfast(Holdfast):
         for node in self.cluster.nodes if settings else ():
             node.config_file.write_text(yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | settings))
         try:
-            self.cluster.start()
-            self.cluster.wait_listening(_RESTARTED_S)
+            self._start()
             keys = self.cluster.initialize(shares=1, threshold=1)
             self.shares, self.root_token = keys.shares, keys.root_token
             self._unseal()
@@ -154,8 +158,7 @@ class StartedHoldfast(Holdfast):
         """Restart and unseal all nodes. Return the seconds from their start until they serve requests."""
         self.cluster.stop()
         began = time.perf_counter()
-        self.cluster.start()
-        self.cluster.wait_listening(_RESTARTED_S)
+        self._start()
         self._unseal()
         return time.perf_counter() - began
 
@@ -176,6 +179,13 @@ class StartedHoldfast(Holdfast):
         """Return the disk usage of all nodes' data folders."""
         files = (file for node in self.cluster.nodes for file in node.data_dir.rglob("*"))
         return sum(_allocated(file) for file in files) / _MIB
+
+    def _start(self) -> None:
+        for node in self.cluster.nodes:
+            node.start()
+            if self._network is not None and node.pid is not None:
+                self._network.started(node.node_id, node.pid)
+        self.cluster.wait_listening(_RESTARTED_S)
 
     def _unseal(self) -> None:
         for node in self.cluster.nodes:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from holdfast.benchmarks.servers.contract import ServerError
+from holdfast.benchmarks.servers.network import Network
 from holdfast.benchmarks.servers.plugin import install_plugin
 from holdfast.benchmarks.servers.vault_http import VaultHttp
 from holdfast.client.local import LocalCluster
@@ -26,7 +27,15 @@ _STOP_S = 10.0
 class StartedVault(VaultHttp):
     """A loopback Vault cluster that is stopped after the benchmark."""
 
-    def __init__(self, folder: Path, nodes: int, *, bulk_load: bool = False, plugin: Path | None = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        nodes: int,
+        *,
+        bulk_load: bool = False,
+        plugin: Path | None = None,
+        network: Network | None = None,
+    ) -> None:
         """Start the nodes. bulk_load: only the first node serves until the caller calls `finish_setup`.
 
         plugin: a binary plugin to install in the plugin directory.
@@ -35,6 +44,8 @@ class StartedVault(VaultHttp):
         if program is None:
             raise ServerError(f"there is no `{_COMMAND}` command in PATH to start a server from")
         self.cluster = LocalCluster.create(folder, nodes)  # only for certificates, ports and folders
+        if network is not None:
+            network.route(self.cluster)
         self._plugin_settings = install_plugin(plugin, folder) if plugin else {}
         self._processes: list[subprocess.Popen[bytes]] = []
         trust = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=str(self.cluster.ca_file)))
@@ -42,6 +53,8 @@ class StartedVault(VaultHttp):
         try:
             for node in self.cluster.nodes:
                 self._start(program, node)
+                if network is not None:
+                    network.started(node.node_id, self._processes[-1].pid)
             self.root_token = token = self._initialize()
             if not bulk_load:
                 self.finish_setup()
@@ -82,7 +95,7 @@ class StartedVault(VaultHttp):
             "listener": {
                 "tcp": {
                     "address": node.api_address,
-                    "cluster_address": node.cluster_address,
+                    "cluster_address": node.cluster_bind,
                     "tls_cert_file": f"{certificate}.crt",
                     "tls_key_file": f"{certificate}.key",
                 }

@@ -20,33 +20,40 @@ from holdfast.proto.v1.kv_pb2 import WatchResponse
 WATCHERS = 1000
 _CONNECTIONS = 100
 _PREFIX = 5
-_STANDING, _CHANGE = "standing", "change"
-_STANDING_S = 60.0
+CHANGE = "change"
+_STANDING = "standing"
+_STANDING_S = 180.0
 _TOLD_S = 10.0
 
 
-class _Watchers:
-    """Many watch streams on one secret."""
+class Watchers:
+    """Many watch streams, spread over some connections."""
 
-    def __init__(self, connections: Sequence[Connection], watch: Call) -> None:
+    def __init__(self, connections: Sequence[Connection], watches: Sequence[Call]) -> None:
+        """Open the streams, and wait until all are established. Raises ServerError."""
         self._connections = {connection.fileno(): connection for connection in connections}
-        self._watch = watch
+        self._watches: dict[tuple[int, int], Call] = {}
         self._unread: dict[tuple[int, int], bytes] = {}
-        for position in range(WATCHERS):
-            connections[position % len(connections)].send(watch)
+        for position, watch in enumerate(watches):
+            self._send(connections[position % len(connections)], watch)
         for connection in connections:
             connection.flush()
+        if len(self.await_event(_STANDING, _STANDING_S)) < len(watches):
+            raise ServerError(f"{len(watches):,} watches were not established within {_STANDING_S:.0f} s")
+
+    def _send(self, connection: Connection, watch: Call) -> None:
+        self._watches[connection.fileno(), connection.send(watch)] = watch
 
     def await_event(self, event: str, seconds: float) -> list[int]:
         """Wait for one event of this kind per watcher, and return the arrival times in nanoseconds."""
         arrivals: list[int] = []
         deadline = time.perf_counter() + seconds
-        while len(arrivals) < WATCHERS and (left := deadline - time.perf_counter()) > 0:
+        while len(arrivals) < len(self._watches) and (left := deadline - time.perf_counter()) > 0:
             for number in select.select(list(self._connections), [], [], left)[0]:
                 connection = self._connections[number]
                 for stream, response in connection.receive():
                     if response.again and event == _STANDING:
-                        connection.send(self._watch)  # the failure is retryable
+                        self._send(connection, self._watches.pop((number, stream)))  # the failure is retryable
                     elif response.failure:
                         raise _rejected(response.failure)
                     now = time.perf_counter_ns()
@@ -80,9 +87,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
     with connected(server, _CONNECTIONS, _CONNECTIONS) as connections, connected(server, 1, 1) as (writer,):
         for connection in (*connections, writer):
             connection.open()
-        watchers = _Watchers(connections, watch)
-        if len(watchers.await_event(_STANDING, _STANDING_S)) < WATCHERS:
-            raise ServerError(f"{server.name} did not establish {WATCHERS:,} watches within {_STANDING_S:.0f} s")
+        watchers = Watchers(connections, [watch] * WATCHERS)
 
         def go(seconds: float) -> LoadResult:
             """Write sequentially. An operation is one watcher's notification, timed from when the write was sent."""
@@ -93,7 +98,7 @@ def _ready(server: Server, _plan: Plan, chance: Random) -> Iterator[RunLoad]:
                 sent_ns = time.perf_counter_ns()
                 writer.send(put)
                 writer.flush()
-                heard = watchers.await_event(_CHANGE, _TOLD_S)
+                heard = watchers.await_event(CHANGE, _TOLD_S)
                 latencies += [at - sent_ns for at in heard]
                 rejected = [response.failure for _, response in writer.receive() if response.failure]
                 if len(heard) < WATCHERS:

@@ -1,0 +1,1 @@
+"""The benchmark of five nodes in three sites."""
