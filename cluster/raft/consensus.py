@@ -85,6 +85,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     state_differing: the members whose state differed from this leader's.
     history_id: the committed ID of this founding of the cluster, in hexadecimal; empty if there is none yet.
     foreign_peers: the peers that this node rejects because they have another history.
+    sync_s, slow_disk: how long a sync of this node's log takes, and whether that counts as slow.
     """
 
     node_id: str
@@ -108,6 +109,8 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     state_differing: tuple[str, ...] = ()
     history_id: str = ""
     foreign_peers: tuple[str, ...] = ()
+    sync_s: float = 0.0
+    slow_disk: bool = False
 
 
 SCAN_BYTES_MAX = 1024 * 1024
@@ -172,6 +175,16 @@ class Consensus(Protocol):
 
     def is_member(self) -> bool:
         """Return whether this node is in the latest configuration that it knows. As cheap as `leader_id`."""
+        ...
+
+    def is_far(self) -> bool:
+        """Return whether this node is a follower whose read barriers take a long round trip. A cheap hint."""
+        ...
+
+    def has_slower_disk(self) -> bool:
+        """Return whether this node is a follower whose read barriers wait for a slow disk, while the leader's is
+        faster. A cheap hint.
+        """
         ...
 
     def overdue(self) -> bool:

@@ -12,6 +12,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.raft.autopilot import Autopilot
+from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER
 from holdfast.cluster.raft.divergence import Comparison
 from holdfast.cluster.raft.entries import Entry, Position
 from holdfast.cluster.raft.journal import Journal
@@ -19,7 +20,7 @@ from holdfast.cluster.raft.lease import lease_s
 from holdfast.cluster.raft.log_compaction import lag
 from holdfast.cluster.raft.messages import Append, AppendReply, Commit, MalformedMessage, Message, TimeoutNow
 from holdfast.cluster.raft.progress import Mode, Progress
-from holdfast.cluster.raft.quorum import reached_by_majority
+from holdfast.cluster.raft.quorum import is_majority, reached_by_majority
 from holdfast.cluster.raft.reads import ReadRounds
 from holdfast.cluster.raft.timing import Limits, Timing
 
@@ -82,6 +83,11 @@ class Leadership:
         self.held_from: int | None = None
         """Entries above this index are retained for a snapshot that is being sent."""
         self._round_s = now_s
+        self._far: tuple[str, ...] = ()
+        self.pipeline_interval_s = float("inf")
+        """The time between entries that do not wait for the previous one's commit; infinite if the quorum is near."""
+        self.slow_sync_ms = 0
+        """How long this node's syncs take if its disk is slow, otherwise 0."""
         self._may_lease = timing.leader_lease
         self._lease_until_s = float("-inf")
 
@@ -311,6 +317,8 @@ class Leadership:
             contacts=self._journal.configurations.current.contacts if probe else (),
             sample=self.comparison.sample,
             agreed=self.comparison.agreed,
+            far=self._far,
+            slow_sync_ms=self.slow_sync_ms,
         )
 
     def _without_log(self, node_id: str) -> Entry | Position:
@@ -330,7 +338,7 @@ class Leadership:
             )
         return self._journal.last
 
-    def replied(self, node_id: str, reply: AppendReply) -> None:
+    def replied(self, node_id: str, reply: AppendReply, now_s: float) -> None:
         """Handle a follower's AppendEntries response of this term."""
         progress = self.progress.get(node_id)
         if progress is None:
@@ -338,10 +346,13 @@ class Leadership:
         if reply.round > self._round or (reply.accepted and reply.index > self._journal.last_index):
             raise MalformedMessage("the peer acknowledged a heartbeat or a log entry that this leader never sent")
         progress.eligible, progress.low_on_disk = reply.eligible, reply.low_on_disk
+        progress.report = reply.report
         if reply.round > progress.round:
             progress.round, sent_s = reply.round, reply.round / _ROUNDS_PER_S
             progress.contact_s = max(progress.contact_s, sent_s)
             progress.lease_until_s = max(progress.lease_until_s, sent_s + lease_s(reply.votes_held_ms / 1000))
+            if progress.round_trip.record(sent_s, now_s, window_s=self._timing.round_trip_window_s):
+                self._update_distances(now_s)
         if reply.accepted and reply.round > progress.loss_round:
             progress.acknowledged(reply.index, self._round)
         before = progress.next
@@ -350,6 +361,17 @@ class Leadership:
         if progress.connected and progress.next <= self._journal.last_index:
             # Probe a new index immediately; a repeated probe waits for the next round.
             self._replicate(node_id, progress, heartbeat=progress.next != before)
+
+    def _update_distances(self, now_s: float) -> None:
+        """Determine the far members, and whether the nearest quorum that responds includes one."""
+        far_s = self._timing.far_s
+        heard_s = now_s - self._timing.step_down_s
+        round_trips_s = {name: at.round_trip.seconds for name, at in self.progress.items() if at.contact_s >= heard_s}
+        round_trips_s[self._self_id] = 0.0
+        configurations = self._journal.configurations
+        self._far = tuple(name for name in configurations.peers if round_trips_s.get(name, 0.0) >= far_s)
+        quorum_s = -reached_by_majority([-round_trips_s.get(name, float("inf")) for name in configurations.voters])
+        self.pipeline_interval_s = quorum_s / self._limits.groups_per_round_trip if quorum_s >= far_s else float("inf")
 
     def _rejected(self, node_id: str, progress: Progress, reply: AppendReply) -> None:
         knew = progress.lost_entries
@@ -423,3 +445,25 @@ class Leadership:
             and progress.has_acknowledged_entries
         ]
         return [node_id for _, node_id in sorted(fit)]
+
+    def find_faster_successor(self, now_s: float) -> str:
+        """Return the nearest voter that can replace this leader, whose disk is slow; empty if there is none.
+
+        It must reach a quorum of current voters with clearly faster disks. Otherwise its election and its commits
+        would still wait for a slow one. A voter that does not report its speed counts only for that quorum.
+        """
+        index = min(self.commit, self._journal.synced)
+        heard_s = now_s - self._timing.quorum_timeout_s
+        faster: dict[str, Progress] = {}
+        for name in self.successors():
+            progress = self.progress[name]
+            is_faster = progress.report is None or progress.report.sync_ms * CLEARLY_FASTER <= self.slow_sync_ms
+            if is_faster and progress.is_present(index, heard_s - progress.round_trip.seconds):
+                faster[name] = progress
+        for name, progress in sorted(faster.items(), key=lambda item: item[1].round_trip.seconds):
+            if progress.report is None or not progress.eligible or progress.low_on_disk:
+                continue
+            reached = faster.keys() & {name, *progress.report.connected}
+            if is_majority(len(reached), len(self._journal.configurations.voters)):
+                return name
+        return ""

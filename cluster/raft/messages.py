@@ -23,6 +23,8 @@ ENTRIES_MAX = 4096
 
 Name = Annotated[str, msgspec.Meta(max_length=512)]
 
+Names = Annotated[tuple[Name, ...], msgspec.Meta(max_length=MEMBERS_MAX)]
+
 Contacts = Annotated[tuple[tuple[Name, Name], ...], msgspec.Meta(max_length=MEMBERS_MAX)]
 """Node ids and cluster addresses."""
 
@@ -108,6 +110,8 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
         list the leader yet can respond.
     acknowledged_before_loss: if not 0, the follower lost entries that it acknowledged up to this index, and must not
         vote until it has them again.
+    far: the members that are far from the leader.
+    slow_sync_ms: how long the leader's syncs take if its disk is slow, otherwise 0.
     """
 
     term: Count
@@ -123,6 +127,19 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
     sample: StateMark = StateMark()
     agreed: StateMark = StateMark()
     acknowledged_before_loss: Count = 0
+    far: Names = ()
+    slow_sync_ms: Count = 0
+
+
+class SuccessorReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What a leader with a slow disk needs to choose a successor.
+
+    sync_ms: how long the sender's syncs take.
+    connected: the voters to which the sender has a session.
+    """
+
+    sync_ms: Count
+    connected: Names
 
 
 class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False):
@@ -135,6 +152,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
         version that makes no such promise.
     owes: the `acknowledged_before_loss` index that the sender has recorded, while it does not vote for that reason.
     low_on_disk: the sender's free disk space is below its reserve.
+    report: sent only to a leader whose disk is slow.
     """
 
     term: Count
@@ -147,6 +165,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
     votes_held_ms: Count = 0
     owes: Count = 0
     low_on_disk: bool = False
+    report: SuccessorReport | None = None
 
 
 class Commit(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):

@@ -8,7 +8,7 @@ An entry costs each node one message in, one message out, a sync in the worker t
 share it. Therefore:
 - Writes share entries. While an entry is being replicated, new proposals wait for the next one (`groups_in_flight`),
   unless they fill an entry. A single writer never waits; concurrent writers wait at most for the sync that they would
-  have queued behind.
+  have queued behind. Only a leader whose quorum is far pipelines entries (DESIGN.md, "Distance").
 - Ticks run only when there is work. A heartbeat, or an acknowledgement of a committed entry, triggers none.
 - Maintenance is deferred (`_maintain`) and runs at most every 10 ms: autopilot, compaction, state comparison, snapshots
   and scrubbing. Infrequent events request it immediately (`_request_maintenance`). Once all members have all entries,
@@ -413,6 +413,12 @@ class RaftNode:
 
     def leader_id(self) -> str:
         return "" if self._machine is None else self._machine.leader_id
+
+    def is_far(self) -> bool:
+        return self._machine is not None and self._machine.is_far()
+
+    def has_slower_disk(self) -> bool:
+        return self._machine is not None and self._machine.has_slower_disk()
 
     def leads(self) -> bool:
         return self._machine is not None and self._machine.leadership is not None

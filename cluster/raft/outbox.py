@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from holdfast.cluster.raft.disk_speed import DiskSpeed
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.messages import AppendReply, Message
 
@@ -34,6 +35,7 @@ class Outbox:
         self,
         journal: Journal,
         *,
+        disk: DiskSpeed,
         run_job: RunJob,
         clock: Callable[[], float],
         deliver: Callable[[str, Message], None],
@@ -41,6 +43,7 @@ class Outbox:
         on_failure: Callable[[BaseException], None],
     ) -> None:
         self._journal = journal
+        self._disk = disk
         self._run_job = run_job
         self._clock = clock
         self._sync_began_s = 0.0
@@ -75,10 +78,24 @@ class Outbox:
             if self._waiting:
                 self._release(self._take())
             return
+        self._sync()
+
+    def probe(self, now_s: float) -> None:
+        """Sync a slow disk that has been idle, to measure it again."""
+        if now_s >= self._disk.probe_due_s and not (self._syncing or self._failed):
+            self._sync()
+
+    def _sync(self) -> None:
         leaving = self._take()
-        job = self._journal.begin_sync()
+        sync = self._journal.begin_sync()
+
+        def job() -> None:
+            sync()
+            self._disk.end(self._clock())
+
         self._syncing = True
         self._sync_began_s = self._clock()
+        self._disk.begin(self._sync_began_s)
         self._run_job(job, lambda error: self._synced(leaving, error))
 
     def _take(self) -> list[tuple[str, Message]]:
@@ -92,6 +109,7 @@ class Outbox:
             self._failed = True
             self._on_failure(error)
             return
+        self._disk.record(self._clock())
         self._journal.end_sync()
         self._release(leaving)
         self.flush()

@@ -10,6 +10,9 @@ import enum
 from collections import deque
 from dataclasses import dataclass, field
 
+from holdfast.cluster.raft.messages import SuccessorReport
+from holdfast.cluster.raft.round_trip import RoundTrip
+
 
 class Mode(enum.Enum):
     """How the leader sends entries to a follower: probing for the match index, or pipelined."""
@@ -38,6 +41,9 @@ class Progress:
     """The follower reported that it may become the leader."""
     low_on_disk: bool = False
     """The follower reported that its disk is nearly full."""
+    report: SuccessorReport | None = None
+    """From its latest response. None while the leader's disk is fast, and from releases that do not report."""
+    round_trip: RoundTrip = field(default_factory=RoundTrip)
     connected: bool = False
     """A session with the follower is open."""
     lost_entries: bool = False

@@ -90,6 +90,11 @@ class Proposals:
         return len(self._queue)
 
     @property
+    def in_flight(self) -> int:
+        """The number of entries with proposals that are appended and not yet applied."""
+        return len(self._appended)
+
+    @property
     def due(self) -> bool:
         """Whether the queued proposals should be appended now, together as one log entry.
 

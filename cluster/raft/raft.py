@@ -24,6 +24,7 @@ from holdfast.cluster.raft.autopilot_driver import AutopilotDriver
 from holdfast.cluster.raft.chassis import Chassis
 from holdfast.cluster.raft.consensus import Outcome, Role
 from holdfast.cluster.raft.contacts import Contacts
+from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER, DiskSpeed
 from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow, join_batches
 from holdfast.cluster.raft.history import FOUNDING_INDEX, ID_BYTES, History
@@ -45,6 +46,7 @@ from holdfast.cluster.raft.messages import (
     SnapshotChunk,
     SnapshotOffer,
     SnapshotProgress,
+    SuccessorReport,
     TimeoutNow,
     Vote,
     VoteReply,
@@ -138,6 +140,11 @@ class Raft(Chassis):
         self._on_applied = on_applied
         self.started_s = clock()
         self._transfer_due_s = float("-inf")
+        self._slow_transfer_due_s = float("-inf")
+        self._group_appended_s = clock()
+        self.disk = DiskSpeed(timing)
+        self._leader_slow_sync_ms = 0
+        self._is_far = False
         self._members_announced: tuple[tuple[str, ...], tuple[str, ...]] | None = None
         self._appended = False
         """Whether an entry was appended since the last broadcast."""
@@ -186,6 +193,7 @@ class Raft(Chassis):
         )
         self._outbox = Outbox(
             journal,
+            disk=self.disk,
             run_job=self._run_job,
             clock=clock,
             deliver=self._deliver,
@@ -257,7 +265,7 @@ class Raft(Chassis):
         if self.role is not Role.LEADER:
             raise not_leader(self.leader_id)
         proposal = self.proposals.add(encoded, on_done, writes)
-        if self.proposals.due:
+        if self.proposals.due or (self.proposals.queued == 1 and self._pipeline_due_s < float("inf")):
             self._wake()
         return proposal
 
@@ -361,12 +369,22 @@ class Raft(Chassis):
         """Return the seconds since the last confirmed quorum contact, and whether this node is the only voter."""
         return self.quorum_contact_age_s(), self.log.configurations.voters == (self.node_id,)
 
+    def is_far(self) -> bool:
+        """Return whether this node is a follower that is far from its leader."""
+        return self._is_far and self.leadership is None
+
+    def has_slower_disk(self) -> bool:
+        """Return whether this node is a follower with a slow disk, and its leader's is fast or clearly faster."""
+        if self.leadership is not None:
+            return False
+        return self.disk.slow_sync_ms(self._clock()) > self._leader_slow_sync_ms * CLEARLY_FASTER
+
     # The tick
 
     @property
     def due_s(self) -> float:
         """When the next tick is due if nothing calls `wake`."""
-        due_s = self._election_due_s if self.leadership is None else self.leadership.due_s
+        due_s = self._election_due_s if self.leadership is None else min(self.leadership.due_s, self._pipeline_due_s)
         rest_s = 0.0 if self._maintenance_active or self.barriers.count else self._timing.rest_s
         return min(due_s, self._maintenance_due_s + rest_s)
 
@@ -408,6 +426,7 @@ class Raft(Chassis):
             self._install_snapshot(ready)
         else:
             self._compactor.step()
+            self._outbox.probe(now_s)
         self._maintenance_active = (
             self.scrub.active
             or self._receiver.active
@@ -832,6 +851,8 @@ class Raft(Chassis):
                 _log.warning("leadership_not_taken_over", from_node=node_id, term=self.term)
                 return
             _log.info("leadership_taken_over", from_node=node_id, term=self.term + 1)
+            if self._leader_slow_sync_ms:  # the slowness may move with the leader's load
+                self._slow_transfer_due_s = now_s + self._timing.slow_transfer_pause_s
             self._become_candidate(transfer=True)
 
     # Follower: log replication
@@ -861,6 +882,8 @@ class Raft(Chassis):
             self._reply(node_id, AppendReply(self.term, False, 0, 0, 0, self.eligible), entries_durable=True)
             return
         self._contact.reported(self.leader_contact_s - message.quorum_age_ms / 1000)
+        self._is_far = self.node_id in message.far
+        self._leader_slow_sync_ms = message.slow_sync_ms
         if message.contacts:
             self._contacts.meet(dict(message.contacts))
         self._contacts.clear_callers()
@@ -920,7 +943,12 @@ class Raft(Chassis):
             int(self._timing.election_min_s * 1000),
             self.log.required_index(self.term),
             self.low_on_disk,
+            self._successor_report() if message.slow_sync_ms else None,
         )
+
+    def _successor_report(self) -> SuccessorReport:
+        connected = tuple(filter(self.is_connected, self._other_voters()))
+        return SuccessorReport(round(self.disk.sync_s(self._clock()) * 1000), connected)
 
     def _reply(self, node_id: str, reply: AppendReply, *, entries_durable: bool) -> None:
         """Send the reply immediately if everything it acknowledges is durable, otherwise after the next sync."""
@@ -1139,10 +1167,12 @@ class Raft(Chassis):
         if maintenance and not removed:
             self._assign_history(leadership)
         if self.proposals.queued and not removed and not self._is_founding:
-            self._append_proposals(leadership)
+            self._append_proposals(leadership, now_s)
         if maintenance:
             self.autopilot.step(leadership, now_s)
             self._hand_over_if_ineligible(leadership, now_s)
+            leadership.slow_sync_ms = self.disk.slow_sync_ms(now_s)
+            self._hand_over_if_slow(leadership, now_s)
         leadership.drive_transfer(now_s)
         if self._sender is not None and (maintenance or self._sender.active):
             self._sender.step(leadership.progress, now_s)
@@ -1185,10 +1215,18 @@ class Raft(Chassis):
     def _advance_commit(self, leadership: Leadership) -> None:
         self.commit = leadership.commit = max(self.commit, leadership.committable())
 
-    def _append_proposals(self, leadership: Leadership) -> None:
+    @property
+    def _pipeline_due_s(self) -> float:
+        """When the queued proposals are appended even if earlier entries are still in flight."""
+        proposals = self.proposals
+        if self.leadership is None or not proposals.queued or proposals.in_flight >= self._limits.groups_pipelined:
+            return float("inf")
+        return self._group_appended_s + self.leadership.pipeline_interval_s
+
+    def _append_proposals(self, leadership: Leadership, now_s: float) -> None:
         appended_bytes = 0
         while (
-            self.proposals.due
+            (self.proposals.due or now_s >= self._pipeline_due_s)
             and not leadership.transferring
             and not self.restores.holds_proposals(self.applied)
             and self.proposals.uncommitted_bytes < self._limits.uncommitted_bytes
@@ -1201,6 +1239,7 @@ class Raft(Chassis):
                 payload = join_batches([proposal.encoded for proposal in group])
                 entry = self._append_own(leadership, Kind.BATCHES, payload)
                 self.proposals.appended(entry.index, entry.term, group)
+                self._group_appended_s = now_s
                 appended_bytes += len(payload)
 
     def _append_own(self, leadership: Leadership, kind: Kind, payload: bytes) -> Entry:
@@ -1225,13 +1264,23 @@ class Raft(Chassis):
             _log.info("ineligible_leader_hands_over", target=successor, term=self.term)
             leadership.begin_transfer(successor, now_s)
 
+    def _hand_over_if_slow(self, leadership: Leadership, now_s: float) -> None:
+        if not self.disk.stays_slow(now_s) or now_s < self._slow_transfer_due_s:
+            return
+        if not self.ready or leadership.transferring or self.restores.holds_proposals(self.applied):
+            return
+        if successor := leadership.find_faster_successor(now_s):
+            self._slow_transfer_due_s = now_s + self._timing.slow_transfer_pause_s
+            _log.warning("slow_disk_leader_hands_over", target=successor, sync_ms=leadership.slow_sync_ms)
+            leadership.begin_transfer(successor, now_s)
+
     # Leader: message handlers
 
     def _on_append_reply(self, node_id: str, message: AppendReply) -> None:
         if message.term > self.term:
             self._become_follower(message.term, "")
         elif self.leadership is not None and message.term == self.term:
-            self.leadership.replied(node_id, message)
+            self.leadership.replied(node_id, message, self._clock())
             if not message.state.index:
                 return
             comparison = self.leadership.comparison

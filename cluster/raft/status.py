@@ -32,6 +32,8 @@ def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
         state_differing=() if comparison is None else tuple(comparison.differing(machine.log.configurations.peers)),
         history_id=history.id.hex() if history.committed else "",
         foreign_peers=machine.history_guard.foreign_peers,
+        sync_s=machine.disk.sync_s(now_s),
+        slow_disk=machine.disk.slow_sync_ms(now_s) > 0,
         peers=tuple(_peer(machine, member, now_s) for member in machine.log.configurations.current.members),
     )
 

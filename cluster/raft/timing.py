@@ -39,6 +39,12 @@ class Timing:
     transfer_backoff_s: how long an ineligible leader accepts proposals between two transfer attempts.
     leader_lease: whether a leader serves reads under its lease; otherwise every read needs a quorum round (ReadIndex).
     disk_stall_s: a leader whose sync takes longer steps down, because it cannot acknowledge writes.
+    slow_sync_s: a disk whose syncs usually take this long is slow.
+    disk_probe_s: the longest pause between two syncs of a slow disk.
+    slow_leader_s: how long a leader's disk is slow before the leader transfers leadership.
+    slow_transfer_pause_s: for how long after such a transfer neither of its two nodes starts another.
+    far_s: the round-trip time from which a follower is far.
+    round_trip_window_s: the interval between updates of that time's estimate.
     stop_s: how long a stopping node waits for a sync in progress.
     snapshot_bytes_per_s: the rate limit of snapshot transfers, which protects write latency.
     snapshot_retry_s: a snapshot transfer that stalls for this long is offered again.
@@ -64,6 +70,12 @@ class Timing:
     transfer_backoff_s: float = 0.5
     leader_lease: bool = True
     disk_stall_s: float = 2.0
+    slow_sync_s: float = 0.1
+    disk_probe_s: float = 1.0
+    slow_leader_s: float = 2.0
+    slow_transfer_pause_s: float = 30.0
+    far_s: float = 0.02
+    round_trip_window_s: float = 0.75
     stop_s: float = 10.0
     snapshot_bytes_per_s: int = 16 * MIB
     snapshot_retry_s: float = 1.0
@@ -96,6 +108,8 @@ class Limits:
     group_*: proposals that share one log entry.
     groups_in_flight: entries being replicated at a time; proposals that arrive meanwhile share the next entry. A full
         group does not wait.
+    groups_per_round_trip, groups_pipelined: if the quorum is far, the rate at which further entries are appended, and
+        how many may then be in flight.
     uncommitted_bytes: appended but uncommitted payload; further proposals stay queued.
     reads: waiting read barriers; further reads fail with `Overloaded`.
     append_bytes: payload of one AppendEntries; a single entry may exceed it.
@@ -118,6 +132,8 @@ class Limits:
     group_count: int = 512
     group_bytes: int = 1 * MIB
     groups_in_flight: int = 1
+    groups_per_round_trip: int = 8
+    groups_pipelined: int = 32
     uncommitted_bytes: int = 64 * MIB
     reads: int = 65536
     append_bytes: int = 1 * MIB

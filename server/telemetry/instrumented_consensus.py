@@ -71,6 +71,12 @@ class InstrumentedConsensus(Consensus):
     def leader_id(self) -> str:
         return self._inner.leader_id()
 
+    def is_far(self) -> bool:
+        return self._inner.is_far()
+
+    def has_slower_disk(self) -> bool:
+        return self._inner.has_slower_disk()
+
     def leads(self) -> bool:
         return self._inner.leads()
 

@@ -34,7 +34,7 @@ MUTANTS = (
         "votes and acknowledgements leave while their sync is still under way",
         Edit(
             raft("outbox"),
-            "Outbox.flush",
+            "Outbox._sync",
             "self._run_job(job, lambda error: self._synced(leaving, error))",
             "self._release(leaving)\nself._run_job(job, lambda error: self._synced([], error))",
         ),

@@ -228,6 +228,12 @@ class LocalConsensus:
     def leader_id(self) -> str:
         return self._leader_id
 
+    def is_far(self) -> bool:
+        return False
+
+    def has_slower_disk(self) -> bool:
+        return False
+
     def leads(self) -> bool:
         return self._role is Role.LEADER
 

@@ -33,6 +33,9 @@ SERVES_S = 5.0
 RUNS_S = 0.3
 """How long a resumed process must run before it counts as running."""
 
+DISTANCES_S = (0.0, 0.035, 0.0, 0.0, 0.012, 0.0, 0.02, 0.0, 0.035, 0.0, 0.012)
+"""The one-way delays between sites, by seed. Their number is coprime to the periods of the other choices."""
+
 SMALL = Limits(
     log_tail=8,
     log_tail_bytes=2000,
@@ -57,6 +60,11 @@ TIMES = Timing(
     snapshot_turn_s=0.5,
     away_s=0.4,
     disk_stall_s=0.6,
+    round_trip_window_s=0.05,
+    slow_sync_s=0.02,
+    disk_probe_s=0.1,
+    slow_leader_s=0.1,
+    slow_transfer_pause_s=1.0,
     state_compare_s=0.1,
     scrub_interval_s=0.7,
 )
@@ -85,6 +93,7 @@ class SimulationRun:
             tolerances_s=(0.0, 0.2, 0.7) if seed % 3 == 2 else (),
             on_start=self._started,
         )
+        self.world.network.distance_s = DISTANCES_S[seed % len(DISTANCES_S)]
         self.clients = Clients(self.world, self.fronts)
         self.faults = Faults(
             self.world, self.fronts, self.clients, members_change=joins, lasting=self.seconds > SECONDS

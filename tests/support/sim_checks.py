@@ -7,6 +7,7 @@ The checks read the disks directly, because a node's own view of durability is u
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -192,6 +193,12 @@ class Checks:
         if commit != seen[4]:
             self._committed(process, seen[4])
             self._bounded(process)
+            if (
+                machine.leadership
+                and machine.leadership.pipeline_interval_s < math.inf
+                and machine.proposals.in_flight > 1
+            ):
+                self.trace.count("commit in a pipeline", process.node_id)
         self._seen[process.node_id] = (machine, role, term, machine.leader_id, commit)
 
     def _bounded(self, process: Process) -> None:
@@ -305,6 +312,8 @@ class Checks:
                 raise Violation(f"{process.node_id} acknowledges {reply.index}, which its disk does not have")
         elif payload[1] == _TIMEOUT_NOW:
             self._asked[receiver] = messages.decode(payload).term
+            if process.machine.disk.stays_slow(process.clock()):
+                self.trace.count("transfer from a slow disk", process.node_id)
         elif payload[1] == _VOTE_REPLY:
             vote = messages.decode(payload)
             assert isinstance(vote, VoteReply)

@@ -260,6 +260,13 @@ class Faults:
             self._world.slow_disks[victim] = self._random.choice([0.02, 0.1, 0.25])
             self._world.after(1.5 * self._random.random(), lambda: self._world.slow_disks.pop(victim, None))
 
+    def slow_leader(self) -> None:
+        """The leader's disk is slow for long enough that it transfers leadership."""
+        if (leader := self._world.leader()) is not None:
+            self._count("slow leader", leader.node_id)
+            self._world.slow_disks[leader.node_id] = 0.08
+            self._world.after(2.0, lambda: self._world.slow_disks.pop(leader.node_id, None))
+
     def stuck_disk(self) -> None:
         """Stall a disk for a long time while its node keeps sending messages."""
         if not self._world.stuck_disks and (victim := self._living_victim()):
@@ -396,6 +403,7 @@ _FAULTS: dict[Fault, int] = {
     Faults.good_network: 2,
     Faults.slow_disks: 1,
     Faults.slow_disk: 1,
+    Faults.slow_leader: 3,
     Faults.failed_sync: 1,
     Faults.transfer: 2,
     Faults.seal: 1,

@@ -16,6 +16,8 @@ Process = World = Any  # of raft_world, which imports this module
 
 SESSIONS_EVERY_S = 0.02
 
+SITES = {"a": 1, "b": 2, "c": 3, "d": 1, "e": 2}
+
 TAKES_OVER = 0.25
 """The probability per check that a node reconnects after its clone took its session. It waits 50 to 100 ms."""
 
@@ -69,6 +71,8 @@ class Network:
         self._world = world
         self._sessions = 0
         self.chance = Chance()
+        self.distance_s = 0.0
+        """The one-way delay between the sites of `SITES`."""
         self.blocked: set[tuple[str, str]] = set()
 
     def transmit(self, sender: Process, receiver: str, payload: bytes) -> bool:
@@ -93,6 +97,8 @@ class Network:
             elif chance.reorder and random.random() < chance.reorder:
                 world.trace.count("message reordered", sender.node_id)
                 delay_s *= 20.0 * random.random()
+            if self.distance_s and SITES[sender.name] != SITES[receiver]:
+                delay_s += self.distance_s
             world.after(delay_s, lambda: self._arrive(sender, session, receiver, payload, sent_s, known))
         return True
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from typing import Any
 
@@ -15,14 +16,17 @@ class ReleasedRaft(Raft):
     """Votes immediately after a restart, and neither grants nor uses leader leases."""
 
     def __init__(self, node_id: str, **options: Any) -> None:
-        options["timing"] = replace(options["timing"], leader_lease=False, silence_tolerance_s=0.0)
+        options["timing"] = replace(
+            options["timing"], leader_lease=False, silence_tolerance_s=0.0, far_s=math.inf, slow_sync_s=math.inf
+        )
         super().__init__(node_id, **options)
 
     def _holds_votes(self, now_s: float) -> bool:
         return self._leader_is_alive(now_s)
 
     def _append_reply(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
-        return msgspec.structs.replace(super()._append_reply(message, accepted=accepted, index=index), votes_held_ms=0)
+        reply = super()._append_reply(message, accepted=accepted, index=index)
+        return msgspec.structs.replace(reply, votes_held_ms=0, report=None)
 
     def _record_lost_entries(self, index: int) -> None:
         """Do nothing: this release does not detect lost entries."""

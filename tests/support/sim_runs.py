@@ -24,7 +24,7 @@ EXPECTED = (
     "refused by a sealed node", "sealed before the answer left", "sealed by an operator", "sealed: quorum lost",
     "sealed: stood still", "slow audit", "snapshot installed", "stale read answered", "state restored",
     "stopped by a failed sync", "sync failed", "unsealed", "write acknowledged", "write conflicted",
-    "write sent again",
+    "write sent again", "fault: slow leader", "commit in a pipeline", "transfer from a slow disk",
 )  # fmt: skip
 """The trace counters that must be nonzero: every fault, and every event that a check depends on."""
 
