@@ -33,8 +33,8 @@ def page(campaign: Campaign, outcomes: Sequence[Outcome]) -> str:
     if scenarios:
         parts.append(
             "## Scenarios\nTimes are real seconds. *unavailable*: the longest time without a successful"
-            " write. *to seal*: from the first fault until a node reported being sealed. *to serve*: from the"
-            " start of healing to the first successful write.\n\n" + report.table(scenarios)
+            " write. *to seal*: from a fault until a running node sealed itself. *to serve*: from the"
+            " end of the last fault to the first successful write.\n\n" + report.table(scenarios)
         )
     if checks:
         parts.append(

@@ -218,7 +218,8 @@ class ChaosCluster:
         shutil.copytree(node.directory, copy.directory, ignore=lambda *_: {"node.log", "pid"})
         certs = copy.directory / "certs"
         shutil.copytree(self.certs_dir, certs, ignore=shutil.ignore_patterns("node-*"))
-        issue = ["certs", "issue", str(certs), node_id, "--dns", "localhost", "--ip", copy.host]
+        names = [word for name in copy.dns_names for word in ("--dns", name)]
+        issue = ["certs", "issue", str(certs), node_id, *names, "--ip", copy.host]
         issued = subprocess.run([*daemon_command(), *issue], capture_output=True, text=True, check=False)
         if issued.returncode != 0:
             raise ClusterError(f"the copy of {node_id} has no certificate: {issued.stderr.strip()}")

@@ -26,6 +26,9 @@ from holdfast.chaos.clock import Clock
 NEMESIS = "nemesis"
 """The process name for faults: f = inject | heal, value = the fault's name."""
 
+ACTION = "action"
+"""The key in the details of an `inject` entry that marks an operator's action, which is not a fault."""
+
 MONITOR = "monitor"
 """The process name for node states: f = state, node, value = {"role", "sealed", "term", "leader"}.
 The role is "down" if the node does not respond.

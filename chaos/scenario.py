@@ -22,6 +22,7 @@ from holdfast.chaos.checkers.alerts import AlertsMatchOutages
 from holdfast.chaos.checkers.contract import Checker, Measure
 from holdfast.chaos.checkers.signals import ReadinessMatchesService
 from holdfast.chaos.checkers.standard import safe
+from holdfast.chaos.history import ACTION
 from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.incident_timeline import Incident
 from holdfast.chaos.nemesis.contract import Fault, Injection
@@ -70,7 +71,7 @@ def do(name: str, action: Callable[[World], Mapping[str, Any] | None], *, needs:
 
     Example: `at(30, do("the first share holder unseals", first_share))`.
     """
-    return Fault(name, lambda world: Injection(details=dict(action(world) or {})), frozenset(needs))
+    return Fault(name, lambda world: Injection(details={**(action(world) or {}), ACTION: True}), frozenset(needs))
 
 
 HEAL = Fault("heal everything", lambda _world: Injection())
@@ -90,7 +91,7 @@ class Scenario:
     recovery_s: the real seconds that the cluster has to serve requests again after healing.
     reseal: whether the runner unseals nodes that are sealed after healing; False to measure auto-unseal.
     expected_exit_codes: exit codes with which nodes may exit on their own (70: fail stop).
-    dns: whether nodes dial each other by name.
+    dns: whether nodes and clients dial nodes by name. The host `proxy` has only addresses.
     needs: host capabilities required in addition to those of the faults.
     incident: the real incident that the scenario is modelled on, for comparison in the report.
     caught_by: in a self-check, the checkers that must report a violation; otherwise empty.
@@ -116,7 +117,7 @@ class Scenario:
     reseal: bool = True
     recovery_s: float = 60.0
     expected_exit_codes: frozenset[int] = frozenset()
-    dns: bool = False
+    dns: bool = True
     upgrades: bool = False
     incident: Incident | None = None
     caught_by: Sequence[str] = ()

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.chaos.checkers.contract import Evidence, Verdict
+from holdfast.chaos.checkers.recovery import time_to_serve_s, time_to_write_s
 from holdfast.chaos.checkers.simple import verdict
 from holdfast.chaos.history import Entry, operations
 from holdfast.chaos.world import AUDIT_FILES, CAPTURES, MARKERS
@@ -145,7 +146,7 @@ def _responses(file: Path) -> Iterator[str]:
 
 @dataclass(frozen=True)
 class Recovers:
-    """Checks that a write succeeds within `within_s` real seconds after healing begins."""
+    """Checks that a write succeeds within `within_s` real seconds of the last fault's end, and of the timeline's."""
 
     within_s: float
     name: str = "recovers"
@@ -154,22 +155,12 @@ class Recovers:
         took_s = serving_after_healing_s(entries)
         if took_s is None:
             return Verdict(self.name, False, "no request succeeded after all faults were healed")
+        took_s = max(took_s, time_to_serve_s(entries) or 0.0)
         summary = f"first write succeeded {took_s:.2f} s after healing; the limit is {self.within_s:g} s"
         return Verdict(self.name, took_s <= self.within_s, summary)
 
 
 def serving_after_healing_s(entries: Sequence[Entry]) -> float | None:
-    """Return the seconds from the start of healing until a write invoked after that succeeded."""
+    """Return the seconds from the start of the healing phase until a write invoked after that succeeded."""
     healing = next((e for e in entries if e.process == "runner" and e.f == "phase" and e.value == "healing"), None)
-    if healing is None:
-        return None
-    begun = {entry.index: entry.time_ns for entry in entries if entry.type == "invoke"}
-    for entry in entries[healing.index :]:
-        if (
-            entry.type == "ok"
-            and entry.f in ("write", "cas", "audited")
-            and entry.op is not None
-            and begun[entry.op] >= healing.time_ns
-        ):
-            return (entry.time_ns - healing.time_ns) / 1e9
-    return None
+    return None if healing is None else time_to_write_s(entries, healing)

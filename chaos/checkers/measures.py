@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from holdfast.chaos.checkers.contract import Evidence
-from holdfast.chaos.checkers.final_state import serving_after_healing_s
+from holdfast.chaos.checkers.recovery import is_fault, time_to_serve_s
 from holdfast.chaos.checkers.simple import NothingLost, NothingStale
-from holdfast.chaos.history import Entry, operations
+from holdfast.chaos.history import MONITOR, NEMESIS, Entry, operations
 
 WRITES = ("write", "cas", "audited", "lease")
 
@@ -60,20 +60,22 @@ def unavailable_s(entries: Sequence[Entry]) -> float | None:
 
 
 def time_to_seal_s(entries: Sequence[Entry]) -> float | None:
-    """Return the real seconds from the first fault until a node reported being sealed, or None if none did."""
-    begin = phase_ns(entries, "faults")
+    """Return the real seconds from a fault until the first node sealed itself, or None if none did.
+
+    It counts from the latest fault before that. A node that is sealed because it has restarted does not count.
+    """
+    fault: Entry | None = None
+    unsealed: set[str] = set()
     for entry in entries:
-        if begin is None or entry.time_ns < begin:
-            continue
-        if entry.process == "nemesis" and entry.f == "inject":
-            first = entry.time_ns
-            break
-    else:
-        return None
-    for entry in entries:
-        state = entry.value if entry.process == "monitor" and entry.time_ns > first else None
-        if isinstance(state, dict) and state.get("sealed") is True:
-            return round((entry.time_ns - first) / 1e9, 2)
+        if is_fault(entry):
+            fault = entry
+        elif entry.process == NEMESIS and entry.f == "started":
+            unsealed.discard(entry.node)
+        elif entry.process == MONITOR and entry.f == "state":
+            if entry.value.get("sealed") is False:
+                unsealed.add(entry.node)
+            elif entry.value.get("sealed") and entry.node in unsealed and fault is not None:
+                return round((entry.time_ns - fault.time_ns) / 1e9, 2)
     return None
 
 
@@ -104,7 +106,7 @@ def _violation_counter(checker: NothingLost | NothingStale) -> Callable[[Sequenc
 
 
 def _serving(entries: Sequence[Entry]) -> float | None:
-    took = serving_after_healing_s(entries)
+    took = time_to_serve_s(entries)
     return None if took is None else round(took, 2)
 
 

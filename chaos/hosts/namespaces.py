@@ -22,8 +22,17 @@ DOMAIN = "chaos.test"
 CLIENTS_NAME = f"{CLIENTS}.{DOMAIN}"
 API_PORT, CLUSTER_PORT, METRICS_PORT = 8200, 8201, 8202
 
-_BIND_HOSTS_SCRIPT = 'mount --bind "$0" /etc/hosts && exec "$@"'
-"""Runs in the node's mount namespace to give the node its own /etc/hosts."""
+RESOLV_CONF = Path("/etc/resolv.conf")
+NO_NAME_SERVER = f"# {DOMAIN}\n"
+"""The content of the nodes' resolv.conf: a name that is not in a hosts file fails at once."""
+
+_BIND_HOSTS_SCRIPT = f"""set -e
+mount --bind "$0" /etc/hosts
+if [ -e {RESOLV_CONF} ]; then mount --bind "$1" {RESOLV_CONF}; fi
+shift
+exec "$@"
+"""
+"""Runs in the node's mount namespace to give the node its own /etc/hosts, and the nodes' resolv.conf."""
 
 
 class NamespaceHost(ABC):
@@ -58,6 +67,7 @@ class NamespaceHost(ABC):
         Path("/run/netns").mkdir(exist_ok=True)
         self._folder.mkdir(parents=True, exist_ok=True)
         self._make_network()
+        self._write_resolv_conf()
         for node_id in node_ids:
             self.add(node_id)
 
@@ -100,7 +110,7 @@ class NamespaceHost(ABC):
         return (
             *("nsenter", f"--net=/run/netns/{node_id}"),
             *("unshare", "--mount", "--propagation", "slave"),
-            *("/bin/sh", "-c", _BIND_HOSTS_SCRIPT, str(self.hosts_file(node_id))),
+            *("/bin/sh", "-c", _BIND_HOSTS_SCRIPT, str(self.hosts_file(node_id)), str(self._folder / RESOLV_CONF.name)),
         )
 
     def hosts_file(self, node_id: str) -> Path:
@@ -138,10 +148,19 @@ class NamespaceHost(ABC):
         lines += [f"{address} {node_id}.{DOMAIN}" for node_id, address in self.addresses.items()]
         return "\n".join([*lines, f"{CLIENTS_ADDRESS} {CLIENTS_NAME}"]) + "\n"
 
+    def _write_resolv_conf(self) -> None:
+        target = RESOLV_CONF.resolve()
+        if target.is_relative_to("/run"):  # as with systemd-resolved; the sandbox has its own, empty /run
+            target.parent.mkdir(parents=True, exist_ok=True)
+            target.touch()
+        (self._folder / RESOLV_CONF.name).write_text(NO_NAME_SERVER)
+
     def _write_hosts(self) -> None:
         for node_id in [*self.addresses, CLIENTS]:
             path = self.hosts_file(node_id)
             fresh = not path.exists()
-            path.write_text(self.hosts_lines())
+            with path.open("w" if fresh else "r+") as file:  # a concurrent lookup must not find the file empty
+                file.write(self.hosts_lines())
+                file.truncate()
             if node_id == CLIENTS and fresh:
                 run(["mount", "--bind", str(path), "/etc/hosts"])

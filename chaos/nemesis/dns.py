@@ -6,11 +6,13 @@ not established connections. Nodes must be advertised by name (the host's `names
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
 from holdfast.chaos.hosts.contract import CLIENTS, Capability
-from holdfast.chaos.hosts.namespaces import CLIENTS_NAME
+from holdfast.chaos.hosts.namespaces import CLIENTS_ADDRESS, CLIENTS_NAME, NO_NAME_SERVER, RESOLV_CONF
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import World
@@ -33,6 +35,25 @@ def lying_names(world: World, target: Target, how: str = "nowhere") -> Injection
             undo()
 
     return Injection(targets, heal)
+
+
+@fault("the name server does not respond", Capability.MOUNTS)
+def dns_outage(world: World) -> Injection:
+    """Send every node's lookups to a name server that never responds, so that they hang until they time out."""
+    targets = resolve(world, "all")
+    shared = Path(f"/proc/{world.cluster.nodes[targets[0]].pid}/root{RESOLV_CONF.resolve()}")
+    if not shared.exists() or shared.read_text() != NO_NAME_SERVER:
+        raise FaultError(
+            f"cannot inject a DNS outage: the nodes must be running, with a {RESOLV_CONF} of their own; make sure that"
+            " the file exists, and run the scenario with --host=netns or --host=vswitch"
+        )
+    with ExitStack() as undo:
+        server = undo.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+        server.bind((CLIENTS_ADDRESS, 53))
+        undo.callback(_edit(shared, lambda _original: f"nameserver {CLIENTS_ADDRESS}\n"))
+        for node_id in targets:
+            undo.callback(_lie(world, node_id, "unknown"))
+        return Injection(targets, undo.pop_all().close)
 
 
 def falsify_hosts(hosts: str, how: str) -> str:
@@ -76,6 +97,11 @@ def _lie(world: World, node_id: str, how: str) -> Callable[[], None]:
 
 
 def _lie_in(seen: Path, how: str) -> Callable[[], None]:
+    return _edit(seen, lambda hosts: falsify_hosts(hosts, how))
+
+
+def _edit(seen: Path, change: Callable[[str], str]) -> Callable[[], None]:
+    """Change a file in place, and return a function that restores it."""
     file = seen.open("r+")  # stays open, because the node may have exited before the fault is healed
     original = file.read()
 
@@ -85,7 +111,7 @@ def _lie_in(seen: Path, how: str) -> Callable[[], None]:
         file.write(text)
         file.flush()
 
-    write(falsify_hosts(original, how))
+    write(change(original))
 
     def undo() -> None:
         write(original)

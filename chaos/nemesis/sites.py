@@ -1,4 +1,4 @@
-"""Faults for a cluster that replicates to a second cluster (`World.second_cluster`)."""
+"""Faults of sites: distance, and those of a cluster that replicates to a second one (`World.second_cluster`)."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from holdfast.chaos.hosts.contract import Capability, Link
+from holdfast.chaos.hosts.contract import Capability, Link, LinkImpairment
 from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, fault
 from holdfast.chaos.world import Cluster, World
 from holdfast.client.replication import promote
@@ -21,6 +21,20 @@ def in_second_cluster(fault: Fault) -> Fault:
         return fault.inject(replace(world, cluster=second_cluster(world)))
 
     return Fault(f"elsewhere: {fault.name}", inject, fault.needs)
+
+
+@fault("{round_trip_ms:g} ms between sites", Capability.DELAY)
+def distance(world: World, round_trip_ms: float = 70.0, sites: int = 3) -> Injection:
+    """Assign the present nodes to the sites in turn, and delay the traffic between sites.
+
+    A second cluster is at one further site. Clients are near every node.
+    """
+    site_of = {node_id: number % sites for number, node_id in enumerate(world.cluster.nodes)}
+    if world.second_cluster is not None:
+        site_of |= dict.fromkeys(world.second_cluster.nodes, sites)
+    links = [Link(source, target) for source in site_of for target in site_of if site_of[source] != site_of[target]]
+    delay = LinkImpairment(delay_ms=round_trip_ms / 2)
+    return Injection(sorted(site_of), world.links.shape(dict.fromkeys(links, delay)), {"sites": site_of})
 
 
 @fault("part the sites", Capability.DROP)

@@ -76,7 +76,6 @@ SCENARIOS = [
         ],
         duration_s=40 * MINUTE_S,
         time_scale=TIME_SCALE,
-        dns=True,
         invariants=[*INVARIANTS, BreakGlassAudited()],
         measures=[
             between_s("detect_s", CUT, alarm("", after=CUT_OFF)),

@@ -61,7 +61,6 @@ SCENARIOS = [
         ],
         duration_s=120 * MINUTE_S,
         time_scale=TIME_SCALE,
-        dns=True,
         invariants=INVARIANTS,
         measures=[
             DETECT,

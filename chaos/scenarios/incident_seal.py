@@ -108,8 +108,10 @@ INVARIANTS: Sequence[Checker] = (
     NothingSealed(),
     SealsInTime(GRACE_S),
     ReplicasAgree(),
-    Recovers(within_s=15),
 )
+
+RECOVERY_S = 15.0
+"""The real seconds that the nodes may take to serve, in addition to the operators' scripted time."""
 
 MEASURES: Sequence[Measure] = (
     between_s("seal_after_partition_s", step(ALONE.name), sealed(1, "")),
@@ -137,6 +139,7 @@ def _after_maintenance(
     if provider is not None:
         seal["provider_check_interval"] = "1s"
         wrapped = [at(0, do("the root key is wrapped by an unseal provider too", provider.add))]
+    operators_s = (max([HEALED_S, *(each.at_s for each in steps)]) - HEALED_S) / TIME_SCALE
     return Scenario(
         name=f"incident-seal-{name}",
         summary=summary,
@@ -147,7 +150,7 @@ def _after_maintenance(
         time_scale=TIME_SCALE,
         node_config={"seal": seal},
         setup=[] if provider is None else [provider.setup],
-        invariants=INVARIANTS,
+        invariants=[*INVARIANTS, Recovers(within_s=operators_s + RECOVERY_S)],
         measures=MEASURES,
         reseal=False,
         incident=incident(attempt=attempt, emergency=emergency),

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from holdfast.chaos.checkers.availability import ServesThrough
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
+from holdfast.chaos.checkers.stability import NoSeal
 from holdfast.chaos.checkers.standard import safe
-from holdfast.chaos.nemesis.dns import lying_names
+from holdfast.chaos.nemesis.dns import dns_outage, lying_names
 from holdfast.chaos.nemesis.network import (
     bridge,
     deafen,
@@ -18,6 +20,8 @@ from holdfast.chaos.nemesis.network import (
 from holdfast.chaos.nemesis.processes import kill
 from holdfast.chaos.scenario import Scenario, at
 from holdfast.chaos.workload.registers import Registers
+
+DNS_OUTAGE = dns_outage()
 
 SCENARIOS = [
     # The majority elects a new leader; the old leader serves nothing.
@@ -103,7 +107,6 @@ SCENARIOS = [
             at(27, ring(), until=33),
         ],
         duration_s=35,
-        dns=True,
         node_config={"seal": {"quorum_loss_grace": "20s"}, "raft": {"election_timeout": 0.3}},
         invariants=safe(within_s=15),
     ),
@@ -132,7 +135,16 @@ SCENARIOS = [
             at(13, kill("leader"), until=15),
         ],
         duration_s=21,
-        dns=True,
+    ),
+    # The partition breaks every session. Nodes that needed a lookup to reconnect would seal before DNS returns.
+    Scenario(
+        name="dns-outage-in-partition",
+        summary="The name server stops responding, and all nodes are cut off from each other for six seconds.",
+        timeline=[at(1, DNS_OUTAGE, until=32), at(6, isolate("all"), until=12)],
+        duration_s=33,
+        node_config={"seal": {"quorum_loss_grace": "20s", "on_quorum_return": "manual"}},
+        invariants=safe(NoSeal(DNS_OUTAGE.name), ServesThrough(DNS_OUTAGE.name, within_s=20, pause_s=20)),
+        reseal=False,
     ),
     # The shortest run that covers both a partition and a crash. Used by tests.
     Scenario(

@@ -19,7 +19,7 @@ from holdfast.chaos.checkers.final_state import (
 )
 from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.linearizable import Linearizable
-from holdfast.chaos.checkers.measures import ALWAYS, TIME_TO_SEAL, TIME_TO_SERVE, UNAVAILABLE
+from holdfast.chaos.checkers.measures import ALWAYS, TIME_TO_SEAL, UNAVAILABLE
 from holdfast.chaos.checkers.simple import NothingLost, NothingSealed, NothingStale, RevokedStaysRevoked
 from holdfast.chaos.history import Entry
 from holdfast.chaos.hosts.capture import Capture
@@ -386,12 +386,12 @@ def test_recovery_time_runs_from_heal_to_first_later_write() -> None:
     )
     assert told.judged(Recovers(within_s=2.5)) is True
     assert told.judged(Recovers(within_s=1.5)) is False
-    assert TIME_TO_SERVE.of(told.entries) == 2.0
     assert HistoryBuilder().phase(5, "healing").judged(Recovers(within_s=99)) is False
 
 
 def test_run_metrics_are_computed() -> None:
     told = HistoryBuilder().phase(0, "faults").op("write", 0, 1, value="x1", version=1).fault(2, "isolate leader")
+    told.state(3, "a")
     told.state(4.5, "a", sealed=True).op("write", 8, 9, value="x2", version=2).phase(10, "healing").phase(11, "final")
     assert UNAVAILABLE.of(told.entries) == 8.0
     assert TIME_TO_SEAL.of(told.entries) == 2.5

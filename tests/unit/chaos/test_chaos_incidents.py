@@ -181,7 +181,7 @@ def give(holder: int, *, takes: bool, wrong: bool):
 
 def test_share_submissions_are_reported_without_shares() -> None:
     told = give(2, takes=True, wrong=False)
-    assert told == {"person": "share holder 2", "inputs": 2, "said": "node-1: 1 of 3; node-2: 1 of 3"}
+    assert told == {"person": "share holder 2", "inputs": 2, "said": "node-1: 1 of 3; node-2: 1 of 3", "action": True}
     assert give(1, takes=False, wrong=True)["said"] == "node-1: rejected as mistyped; node-2: rejected as mistyped"
 
 
