@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -33,7 +33,7 @@ from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.dispatch import Dispatcher
-from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
+from holdfast.core.pipeline.effect_guard import EffectGuard
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.leader_link import LeaderLink, Submitter
@@ -51,7 +51,6 @@ from holdfast.core.pipeline.slots import RequestSlots
 from holdfast.core.pipeline.submission import BatchReceiver
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.pipeline.write_path import WritePath, WriteStages
-from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
@@ -61,9 +60,9 @@ from holdfast.core.reads.read_path import Decline, ReadPath
 from holdfast.core.request import Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
-from holdfast.core.watch.subject import Access, access_of
+from holdfast.core.watch.authorization import EngineCheck, WatchAuthorizer
+from holdfast.core.watch.subject import Access
 from holdfast.proto.errors import (
-    FailedPrecondition,
     HoldfastError,
     InvalidArgument,
     NotLeader,
@@ -122,6 +121,7 @@ class Core:
         self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.authorize, self._shield)
         batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
         self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._dispatcher.hand_over)
+        self._watch_authorizer = WatchAuthorizer(self._intake, self._admission, self._actions)
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer, consensus)
         self.probe = Probe(self._intake, self._admission)
@@ -361,13 +361,9 @@ class Core:
         return await self._dispatcher.commit(call, self._dispatcher.local)
 
     async def access(
-        self,
-        request: Request,
-        *,
-        before: Access | None = None,
-        check: Callable[[HandlerContext, StorageView], Awaitable[None]] | None = None,
+        self, request: Request, *, before: Access | None = None, check: EngineCheck | None = None
     ) -> Access:
-        """Authorize a watch on a read or list path. Return what it may watch and the records that the decision read.
+        """Authorize a watch on a read or list path. Return what it may watch and the inputs of the decision.
 
         The check is audited like a read. Raises the same errors as `handle`.
         before: the previous authorization, when an open watch is checked again. If access is still allowed, there is
@@ -376,38 +372,7 @@ class Core:
             to the watched object would otherwise invalidate the authorization.
         """
         self.check_serving()
-        call = self._intake.accept(request, kind=CallKind.STREAM)
-        trail = call.trail.another(msgspec.structs.replace(request, data={"watch": True}))
-        call = msgspec.structs.replace(call, trail=trail, approval=None if before is None else before.approval)
-        if before is None:
-            await self._intake.apply_rate_limit(call)
-        await self._intake.catch_up(call)
-
-        async def decide(call: Call, txn: Transaction) -> Access:
-            admission = self._admission
-            target = await admission.locate(call, txn)
-            token = await admission.identify(target)
-            if admission.consumes_use(target):
-                raise FailedPrecondition(
-                    "a token with a use limit cannot start a watch: use a token without `num_uses`"
-                )
-            admitted = await admission.route(target, token)
-
-            def context() -> HandlerContext:
-                current = msgspec.structs.replace(target, txn=self._committer.transaction())
-                return admission.context_of(RoutedRequest(call.request, current, admitted.route, token))
-
-            if check is not None:
-                own = self._committer.transaction()
-                await self._committer.checked(own, check(admitted.context, own.view(admitted.route.view_prefix)))
-            if before is None:
-                await call.trail.decision()
-            return access_of(admitted, txn, call.approval, context)
-
-        access = await self._actions.with_authorization(call, decide)
-        if before is None:
-            await call.trail.outcome(response=Response())
-        return access
+        return await self._watch_authorizer.authorize(request, before, check)
 
     async def signer(self, key_id: str, token: str) -> Signer | None:
         """Return the signing credentials for an access key, or for `token` if the request included one; None if

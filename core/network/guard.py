@@ -30,7 +30,7 @@ import structlog
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import MatchedPath
-from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.core.namespaces import Namespaces
 from holdfast.core.namespaces.table import stored_namespaces
@@ -98,6 +98,11 @@ class NetworkGuard:
         """The Unix time at which the emergency suspension of network rules ends, as this node knows it; 0 if none."""
         self._track_break_glass(self._open, self._runtime.now())
         return 0.0 if self._open is None else float(self._open.until)
+
+    async def suspended_until(self, txn: Transaction) -> float:
+        """Return the stored end of break-glass access as a Unix time, which may have passed; 0 if there is none."""
+        rules = await txn.parsed(rules_path(ROOT), _compiled)
+        return 0.0 if rules is None or rules.break_glass is None else float(rules.break_glass.until)
 
     async def has_rules(self, txn: Transaction, namespaces: Namespaces, scope: Scope) -> bool:
         """Return whether a namespace or one of its ancestors has network rules."""

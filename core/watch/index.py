@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from holdfast.core.watch.subject import Access
 from holdfast.core.watch.watch import Watch
 from holdfast.storage.keys import segment_at
 
 
-@dataclass
+@dataclass(slots=True, eq=False, repr=False)
 class WatchTarget:
     """A watched record or folder, and its watches."""
 
     key: bytes
     view_prefix: str
     path: str
+    is_folder: bool
     watches: dict[Watch, None] = field(default_factory=dict)
 
 
@@ -27,34 +27,36 @@ class WatchIndex:
         self._records: dict[bytes, WatchTarget] = {}
         self._folders: dict[bytes, WatchTarget] = {}
         self._deciding: dict[bytes, dict[Watch, None]] = {}
-        self._keys: dict[Watch, tuple[frozenset[bytes], frozenset[bytes], frozenset[bytes]]] = {}
+        self._entries: dict[Watch, tuple[Sequence[WatchTarget], Sequence[bytes]]] = {}
+        """The targets of each watch, and the keys of its inputs."""
 
-    def put(self, watch: Watch, accesses: Sequence[tuple[bytes, Access]]) -> bool:
-        """Replace a watch's index entries. Return whether its targets have changed.
+    def put(self, watch: Watch, keys: Sequence[bytes]) -> bool:
+        """Replace a watch's index entries. Return whether its targets are new or have changed.
 
-        accesses: each authorized target with its physical key.
+        keys: the physical key of each of `watch.accesses`.
         """
-        before = self._keys.get(watch)
+        before, _ = self._entries.get(watch, ((), ()))
         self.remove(watch)
-        for key, access in accesses:
+        targets = []
+        for key, access in zip(keys, watch.accesses, strict=True):
             places = self._folders if access.folder else self._records
-            places.setdefault(key, WatchTarget(key, access.view_prefix, access.path)).watches[watch] = None
-        records = frozenset(key for key, access in accesses if not access.folder)
-        folders = frozenset(key for key, access in accesses if access.folder)
-        deciding = frozenset(key for _, access in accesses for key in access.decided_by)
+            target = places.setdefault(key, WatchTarget(key, access.view_prefix, access.path, access.folder))
+            if watch not in target.watches:
+                target.watches[watch] = None
+                targets.append(target)
+        deciding = {key for inputs in watch.inputs for key in (*inputs.records, *inputs.tables.keys)}
         for key in deciding:
             self._deciding.setdefault(key, {})[watch] = None
-        self._keys[watch] = records, folders, deciding
-        return before is not None and before[:2] != (records, folders)
+        self._entries[watch] = targets, tuple(deciding)
+        return [target.key for target in before] != [target.key for target in targets]
 
     def remove(self, watch: Watch) -> None:
         """Remove a watch from the index."""
-        records, folders, deciding = self._keys.pop(watch, (frozenset(), frozenset(), frozenset()))
-        for places, keys in ((self._records, records), (self._folders, folders)):
-            for key in keys:
-                del places[key].watches[watch]
-                if not places[key].watches:
-                    del places[key]
+        targets, deciding = self._entries.pop(watch, ((), ()))
+        for target in targets:
+            del target.watches[watch]
+            if not target.watches:
+                del (self._folders if target.is_folder else self._records)[target.key]
         for key in deciding:
             del self._deciding[key][watch]
             if not self._deciding[key]:

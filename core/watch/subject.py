@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any, Protocol
 
-from holdfast.core.pipeline.call import Admitted
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.request import Operation
-from holdfast.storage.transaction import Transaction
+from holdfast.core.watch.inputs import Inputs
+from holdfast.storage.redacted import Redacted
 
 
 class Change(Protocol):
@@ -66,35 +64,19 @@ class Subject(Protocol):
         ...
 
 
-@dataclass(frozen=True)
-class Access:
-    """Authorization to watch one object or a folder, valid until a record that it depends on changes.
+class Access(Redacted, frozen=True, kw_only=True):
+    """Authorization to watch one object or a folder, valid until one of its inputs changes."""
 
-    view_prefix: the engine's storage prefix.
-    decided_by: the revision of each record that the decision read, by physical key.
-    expires_at: the effective expiration of the token.
-    approval: the MFA proof that the request obtained, if any.
-    context: returns the watch request's context, for checks against the current state.
-    """
-
-    view_prefix: str = field(repr=False)
-    path: str = field(repr=False)
-    folder: bool
-    decided_by: Mapping[bytes, int] = field(repr=False)
-    expires_at: datetime
-    context: Callable[[], HandlerContext] = field(repr=False)
+    view_prefix: str
+    """The engine's storage prefix."""
+    path: str
+    inputs: Inputs
+    context: Callable[[], HandlerContext] | None
+    """For a folder, returns the watch request's context, to check names against the current state."""
     approval: Any = None
+    """The MFA proof that the request obtained, if any."""
 
-
-def access_of(admitted: Admitted, txn: Transaction, approval: Any, context: Callable[[], HandlerContext]) -> Access:
-    """Return the authorization of an admitted watch request. txn: the transaction that admitted it."""
-    route = admitted.route
-    return Access(
-        view_prefix=route.view_prefix,
-        path=route.fields["path"],
-        folder=admitted.context.operation is Operation.LIST,
-        decided_by=txn.revisions,
-        expires_at=admitted.token.expires_at,
-        context=context,
-        approval=approval,
-    )
+    @property
+    def folder(self) -> bool:
+        """Whether the path is that of a folder."""
+        return self.context is not None

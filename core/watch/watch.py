@@ -6,8 +6,11 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 
+import msgspec
+
 from holdfast.core.request import Request
-from holdfast.core.watch.messages import Changed, Heartbeat, Message, Resynchronize
+from holdfast.core.watch.inputs import Inputs
+from holdfast.core.watch.messages import Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access
 from holdfast.proto.errors import HoldfastError
 
@@ -21,8 +24,8 @@ class Watch:
     requests: the original requests, for re-authorization.
     began_s: the time of the request, on the node's monotonic clock.
     heartbeat_s: the heartbeat interval that the client requested.
-    screen: returns what the client may learn about a change: the change, another message, or None. It is called at
-        delivery, so a queued change is subject to the current authorization.
+    screen: returns what the client may learn from a message: the message, another one, or None. It is called at
+        delivery, so a queued message is subject to the current authorization.
     """
 
     def __init__(
@@ -32,15 +35,15 @@ class Watch:
         began_s: float,
         heartbeat_s: float,
         waiting_max: int = WAITING_MAX,
-        screen: Callable[[Watch, Changed], Awaitable[Message | None]] | None = None,
+        screen: Callable[[Watch, Message], Awaitable[Message | None]] | None = None,
     ) -> None:
         self.requests = requests
         self.began_s = began_s
         self.heartbeat_s = heartbeat_s
         self.next_heartbeat_s = began_s
         self.accesses: Sequence[Access] = ()
-        self.review_at = float("inf")
-        """The Unix time of the next unconditional re-authorization."""
+        self.inputs: Sequence[Inputs] = ()
+        """The distinct inputs of `accesses`."""
         self.may_have_lost_access = False
         """Whether the authorization has changed since the client last resynchronized."""
         self._screen = screen
@@ -54,6 +57,21 @@ class Watch:
     def ended(self) -> bool:
         """Whether the watch has ended."""
         return self._error is not None
+
+    def set_accesses(self, accesses: Sequence[Access]) -> None:
+        """Replace the authorization of each request, and keep one copy of equal inputs."""
+        distinct: list[Inputs] = []
+        shared = []
+        for access in accesses:
+            if access.inputs not in distinct:
+                distinct.append(access.inputs)
+            shared.append(msgspec.structs.replace(access, inputs=distinct[distinct.index(access.inputs)]))
+        self.accesses = shared
+        self.inputs = distinct
+
+    def indexes_of(self, path: str) -> list[int]:
+        """Return the indexes of the requests that watch an object by its own path."""
+        return [index for index, access in enumerate(self.accesses) if access.path == path and not access.folder]
 
     def put(self, message: Message) -> None:
         """Queue a message without blocking."""
@@ -74,7 +92,8 @@ class Watch:
     def release(self) -> None:
         """Resume the delivery of messages after the watch was re-authorized."""
         self._held = False
-        self._wake.set()
+        if self._waiting:
+            self._wake.set()
 
     def end(self, error: HoldfastError) -> None:
         """End the watch with an error, discarding queued messages."""
@@ -90,7 +109,7 @@ class Watch:
         while True:
             queued, accesses = await self._peek(), self.accesses
             message: Message | None = queued
-            if isinstance(queued, Changed) and self._screen is not None:
+            if self._screen is not None:
                 message = await self._screen(self, queued)
             if self._held or accesses is not self.accesses or not self._waiting or self._waiting[0] is not queued:
                 continue  # the watch was paused, ended or overrun meanwhile

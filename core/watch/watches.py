@@ -1,15 +1,16 @@
 """All watches of a node: reports locally applied changes to each watch for as long as it is authorized.
 
-There are three tasks. One reports changes in apply order. One re-authorizes a watch, pausing it meanwhile, when a
-record that its authorization depends on changes. One runs a shared read barrier for heartbeats.
+There are three tasks. One reports changes in apply order. One re-authorizes a watch, pausing it meanwhile, when an
+input of its authorization changes. One runs a shared read barrier for heartbeats.
 
 `Core.access` authorizes the watch like a read or a list, and the engine's `Subject` describes each change. An unwatched
 change costs one index lookup.
 
 - Authorization. The records that it read are indexed too. When one changes, the watch is paused until it is
-  re-authorized, so nothing is reported after a revocation. It is also re-authorized when the token expires, and every
-  minute. A denied watch ends with a read's error. A secret's resource policy is checked at each authorization, and a
-  change to a secret that has one triggers another.
+  re-authorized, so nothing is reported after a revocation. A change to the namespace table or a mount table pauses it
+  only to compare its own entries. The time is checked before each message and twice a second (`inputs.py`). A change to
+  a secret with a resource policy re-authorizes that path alone. A denied watch ends with a read's error. There is no
+  periodic authorization, so a new check in admission must read its data in the transaction, or add to `Inputs`.
 - Names. A change below a watched folder is checked at delivery, like a name in a recursive list. A hidden change is
   dropped, or replaced by "resynchronize" if the client may have cached the secret: it may read it, or its authorization
   has changed.
@@ -24,8 +25,8 @@ change costs one index lookup.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections import OrderedDict, deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Protocol
@@ -58,16 +59,10 @@ WATCHED_MAX = 100
 """The maximum number of paths and folders in one watch."""
 
 NOTIFIED_PER_ITERATION = 50
-"""The number of watches notified between yields to the event loop."""
+"""The number of watches notified, or compared with a changed table, between yields to the event loop."""
 
 PULSE_S = 0.5
-"""The interval between checks for due heartbeats and expired tokens, in seconds."""
-
-REVIEW_S = 60.0
-"""The interval at which a watch is authorized again even if no record has changed, in seconds.
-
-This is needed because break-glass access, which suspends the network rules, expires without a write.
-"""
+"""The interval between checks for due heartbeats and expired inputs, in seconds."""
 
 _BARRIER_S = 5.0
 _PENDING_MAX = 10_000
@@ -140,10 +135,13 @@ class Watches:
         self.limit = Limit("watches", watches_max, lambda: len(self._watches))
         self._pending: deque[_Applied | _Current] = deque()
         self._has_pending = asyncio.Event()
-        self._to_reauthorize: dict[Watch, None] = {}
+        self._to_reauthorize: OrderedDict[Watch, set[int]] = OrderedDict()
+        """The paused watches, each with the indexes of the requests whose authorization is known to be outdated."""
         self._to_review = asyncio.Event()
         self._reviewed: Watch | None = None
         self._position_at = position_at
+        self._state_changes = 0
+        """Counts the applies and the replacements of the state."""
         self._revision = 0
         self._applied_to = 0
         self._known_from: int | None = None
@@ -175,9 +173,13 @@ class Watches:
 
     def disturbed(self) -> None:
         """Resynchronize and re-authorize all watches, after the node was sealed or its state was replaced."""
+        self._state_changes += 1
         self._known_from = None
         if self._tasks:
             self._applied_to = self._position_at(self._revision)
+        self._resynchronize_all()
+
+    def _resynchronize_all(self) -> None:
         for watch in self._watches:
             watch.put(Resynchronize(self._applied_to))
             self._schedule_review(watch)
@@ -211,7 +213,7 @@ class Watches:
         await self._consensus.read_barrier(timeout_s=watch.requests[0].timeout_s)
         if self._known_from is None:
             self._known_from = self._applied_to
-        await self._admit(watch, since)
+        await self._admit(watch, range(len(watch.requests)), since)
         if since:
             await self._notify_missed(watch, since)
         self._beat(watch, _Current(self._applied_to, asked_s))
@@ -220,56 +222,77 @@ class Watches:
 
     # --- authorization
 
-    async def _admit(self, watch: Watch, since: int = 0) -> None:
-        """Authorize a watch and index it. Raises the error that denies it."""
+    async def _admit(self, watch: Watch, indexes: Collection[int], since: int = 0) -> None:
+        """Authorize some requests of a watch, and index it. Raises the error that denies it."""
         for _ in range(_ATTEMPTS_MAX):
-            before: Sequence[Access | None] = watch.accesses or [None] * len(watch.requests)
-            accesses = [
-                await self._access(request, before=previous, check=self._subject.authorize)
-                for request, previous in zip(watch.requests, before, strict=True)
-            ]
-            self._register(watch, accesses, since)
-            if await self._still_valid(accesses):
+            began_at = self._state_changes
+            accesses = dict(enumerate(watch.accesses))
+            for index in sorted(indexes):
+                request = watch.requests[index]
+                accesses[index] = await self._access(request, before=accesses.get(index), check=self._subject.authorize)
+            has_new_targets = self._register(watch, list(accesses.values()), since)
+            # The index reports changes only from now on.
+            if self._state_changes == began_at:
+                return
+            if await self._still_valid(watch):
+                indexes = await self._find_own_policies(watch) if has_new_targets else ()
+            else:
+                indexes = range(len(watch.requests))
+            if not indexes:
                 return
         raise Conflict("the watch's token or policies kept changing during authorization: retry the request")
 
-    def _register(self, watch: Watch, accesses: Sequence[Access], since: int) -> None:
-        """Index an authorized watch. This does not yield, so every later change is reported."""
+    def _register(self, watch: Watch, accesses: Sequence[Access], since: int) -> bool:
+        """Index an authorized watch without yielding, and return whether its targets are new."""
         barrier = self._barrier()
-        targets_changed = self._index.put(watch, [(self._key(barrier, access), access) for access in accesses])
-        revision = self._applied_to
-        if not watch.accesses:
-            watch.put(Established(since or revision))
-        elif targets_changed:
-            watch.put(Resynchronize(revision))
-        elif [access.decided_by for access in accesses] != [access.decided_by for access in watch.accesses]:
+        before = watch.inputs
+        watch.set_accesses(accesses)
+        has_new_targets = self._index.put(watch, [self._key(barrier, access) for access in accesses])
+        if not before:
+            watch.put(Established(since or self._applied_to))
+        elif has_new_targets:
+            watch.put(Resynchronize(self._applied_to))
+        elif watch.inputs != before:
             watch.may_have_lost_access = True
-        expirations = [access.expires_at.timestamp() for access in accesses]
-        watch.accesses, watch.review_at = accesses, min([self._runtime.wall_clock() + REVIEW_S, *expirations])
+        return has_new_targets
 
-    async def _still_valid(self, accesses: Sequence[Access]) -> bool:
-        """Return whether all records that the authorizations depend on are unchanged."""
-        # A record that changed between two decisions appears with two revisions, one of which fails the check.
-        revisions = {decided for access in accesses for decided in access.decided_by.items()}
-        for key, revision in revisions:
-            record = await self._consensus.get(key)
-            if revision != (0 if record is None else record.revision):
-                return False
-        return True
+    async def _still_valid(self, watch: Watch) -> bool:
+        return all([await inputs.match_records() and await inputs.match_tables() for inputs in watch.inputs])
 
-    def _schedule_review(self, watch: Watch) -> None:
+    async def _find_own_policies(self, watch: Watch) -> list[int]:
+        """Return the indexes of the watched objects that may have a policy of their own."""
+        indexes = []
+        for index, access in enumerate(watch.accesses):
+            try:
+                if not access.folder and (await self._describe(access.view_prefix, access.path, None)).has_policy:
+                    indexes.append(index)
+            except (Inconsistent, TornRead):
+                indexes.append(index)
+        return indexes
+
+    def _schedule_review(self, watch: Watch, indexes: Iterable[int] | None = None) -> None:
+        """Pause a watch until its table entries are compared and some requests, by default all, are re-authorized."""
         watch.hold()
-        self._to_reauthorize[watch] = None
+        self._to_reauthorize.setdefault(watch, set()).update(range(len(watch.requests)) if indexes is None else indexes)
         self._to_review.set()
+
+    def _check_expiry(self, watch: Watch) -> None:
+        for inputs in watch.inputs:
+            if inputs.have_expired() and not watch.ended:
+                self._schedule_review(watch)
 
     async def _review(self) -> None:
         await self._to_review.wait()
         self._to_review.clear()
+        count = 0
         while self._to_reauthorize:
-            self._reviewed = watch = next(iter(self._to_reauthorize))
-            del self._to_reauthorize[watch]
+            watch, outdated = self._to_reauthorize.popitem(last=False)
+            self._reviewed = watch
             try:
-                await self._admit(watch)
+                if not all([await inputs.match_tables() for inputs in watch.inputs]):
+                    outdated.update(range(len(watch.requests)))
+                if outdated and not watch.ended:
+                    await self._admit(watch, outdated)
             except Fatal:
                 raise
             except HoldfastError as error:
@@ -280,12 +303,15 @@ class Watches:
                 self._index.remove(watch)
             elif watch not in self._to_reauthorize:
                 watch.release()
-            await asyncio.sleep(0)  # there may be thousands
+            count += 1
+            if outdated or not count % NOTIFIED_PER_ITERATION:
+                await asyncio.sleep(0)
 
     # --- notifications
 
     def _applied(self, revision: int, changed: Sequence[bytes]) -> None:
         """Handle applied changes. This runs for every apply, so it looks up keys instead of scanning watches."""
+        self._state_changes += 1
         self._revision, revision = revision, self._position_at(revision)
         before, self._applied_to = self._applied_to, revision
         if before >> REVISION_BITS != revision >> REVISION_BITS:
@@ -295,14 +321,14 @@ class Watches:
         watched = []
         for key in changed:
             for watch in self._index.decided_by(key):
-                self._schedule_review(watch)
+                is_table = not any(key in inputs.records for inputs in watch.inputs)
+                self._schedule_review(watch, () if is_table else None)
             if self._index.places(key):
                 watched.append(key)
         if watched:
             if len(self._pending) >= _PENDING_MAX:
                 self._pending.clear()
-                for watch in self._watches:
-                    watch.put(Resynchronize(revision))
+                self._resynchronize_all()  # a dropped change may have been that of a resource policy
                 return
             self._pending.append(_Applied(before, revision, watched, changed))
             self._has_pending.set()
@@ -340,23 +366,26 @@ class Watches:
             has_policy = True
         watches = dict.fromkeys(watch for target in places for watch in target.watches)
         for count, watch in enumerate(watches, 1):
-            if has_policy and any(not access.folder and access.path == path for access in watch.accesses):
-                self._schedule_review(watch)
+            if has_policy and (indexes := watch.indexes_of(path)):
+                self._schedule_review(watch, indexes)
             watch.put(message)
             if not count % NOTIFIED_PER_ITERATION:
                 await asyncio.sleep(0)
 
-    async def _screen(self, watch: Watch, message: Changed) -> Message | None:
-        """Return what a watch may learn about a change. A folder's watch must not reveal names that a list hides."""
+    async def _screen(self, watch: Watch, message: Message) -> Message | None:
+        """Return what a watch may learn from a message. A folder's watch must not reveal names that a list hides."""
+        self._check_expiry(watch)
+        if not isinstance(message, Changed):
+            return message
         path = message.what.path
-        below: list[tuple[Access, str]] = []
+        below: list[tuple[Callable[[], HandlerContext], str]] = []
         for access in watch.accesses:
             folder = f"{access.path}/" if access.path else ""
-            if access.folder and path.startswith(folder) and "/" in path[len(folder) :]:
-                below.append((access, path[len(folder) :]))
+            if access.context is not None and path.startswith(folder) and "/" in path[len(folder) :]:
+                below.append((access.context, path[len(folder) :]))
             elif path == access.path or (access.folder and path.startswith(folder)):
                 return message
-        visibilities = {await self._subject.visibility(access.context(), name) for access, name in below}
+        visibilities = {await self._subject.visibility(context(), name) for context, name in below}
         if Visibility.NAMED in visibilities:
             return message
         may_be_cached = Visibility.UNNAMED in visibilities or watch.may_have_lost_access
@@ -410,10 +439,8 @@ class Watches:
 
     async def _pulse(self) -> None:
         await beat.rest(PULSE_S)
-        now = self._runtime.wall_clock()
         for watch in self._watches:
-            if watch.review_at <= now:
-                self._schedule_review(watch)
+            self._check_expiry(watch)
         asked_s = self._runtime.monotonic()
         if not any(watch.next_heartbeat_s <= asked_s for watch in self._watches):
             return

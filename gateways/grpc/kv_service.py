@@ -187,6 +187,7 @@ class KvService:
         watch_requests = kv_messages.requests(message, call)
         heartbeat_s = kv_messages.heartbeat_s(message)
         async with self._watches.open(watch_requests, since=message.since_revision, heartbeat_s=heartbeat_s) as watch:
+            del watch_requests  # the watch has its own copies
             async for event in watch:
                 yield kv_messages.response(event)
 
