@@ -29,6 +29,7 @@ def pages() -> dict[str, str]:
 
 
 def _walk(command: click.Command, name: str, parent: click.Context | None) -> Iterator[click.Context]:
+    command._help_option = None  # click caches it, without -h if a test has invoked the command without its parent
     context = click.Context(command, info_name=name, parent=parent, **command.context_settings)
     yield context
     if isinstance(command, click.Group):
