@@ -53,6 +53,8 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.needs import LDAP3
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.request import RawBody
@@ -160,6 +162,13 @@ class KerberosMethod:
             return None
         groups = await current_groups(ctx, view, name, None if known is None else known.directory, metadata)
         return None if groups is None else await _login_of(view, config, name, groups)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The directory in which groups are looked up."""
+        return Inventory(
+            StoredObjects("config/ldap", Groups, needs=lambda groups: [LDAP3] if groups.directory.url else [])
+        )
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report problems of the stored LDAP configuration and mappings."""

@@ -43,6 +43,7 @@ from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.probes import Probe
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unavailable
@@ -177,6 +178,11 @@ class KubernetesMethod:
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its service account against the current role."""
         return await _ROLES.login_now(metadata, view, _check)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("role/", Role, stored_at="roles/"))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings, and roles that can never match, or that accept more than is safe."""

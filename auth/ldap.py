@@ -67,6 +67,8 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.needs import LDAP3
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, ROTATION_FIELDS, EnginePresentation
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
@@ -197,6 +199,11 @@ class LdapMethod:
         login = await _login_of(view, config, name, groups, metadata)
         are_groups_inferred = await load(view, f"seen/{name.lower()}") is None  # see `imported_groups`
         return msgspec.structs.replace(login, groups=None) if are_groups_inferred else login
+
+    @property
+    def inventory(self) -> Inventory:
+        """The configuration, and the LDAP library."""
+        return Inventory(StoredObjects("config", Config), needs=[LDAP3])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report problems of the stored configuration and mappings."""

@@ -40,6 +40,8 @@ from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
+from holdfast.core.plugin.inventory import Inventory
+from holdfast.core.plugin.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
 
 ATTEMPTS = 2
@@ -116,6 +118,11 @@ class RadiusMethod:
                 unauthenticated=True,
             ),
         )
+
+    @property
+    def inventory(self) -> Inventory:
+        """The RADIUS library."""
+        return Inventory(needs=[Library("pyrad", "radius")])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report policies that no login can get."""

@@ -24,7 +24,7 @@ from holdfast.core.leases.engine import lease_mounts
 from holdfast.core.leases.other_clusters import OtherClusters
 from holdfast.core.leases.unmounting import SecondariesNeed, Unmounter
 from holdfast.core.logins.engine import lockout_mounts
-from holdfast.core.mounts.diagnostics import Diagnostics
+from holdfast.core.mounts.diagnostics import CheckMembers, Diagnostics
 from holdfast.core.mounts.introspection import Introspection
 from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -76,6 +76,7 @@ class Plugins:
     """Returns the destinations that the plugins on all nodes have called."""
     fallbacks: ReadFallbacks = read_own_fallbacks
     """Returns the fallbacks that the plugins on all nodes are using."""
+    check_members: CheckMembers | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -151,7 +152,7 @@ def build_router(
             *approval_mounts(),
             *Introspection(policies, router.mounted).mounts(),
             *StoredNames(engines, router.find).mounts(),
-            *Diagnostics(router.mounted, intake.runtime.on_inconsistent).mounts(),
+            *Diagnostics(router.mounted, intake.runtime.on_inconsistent, plugins.check_members).mounts(),
             *AttentionEngine(
                 checks, intake.committer.gate, intake.runtime.on_inconsistent, plugins.fallbacks, guards.other_clusters
             ).mounts(),

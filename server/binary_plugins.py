@@ -101,9 +101,7 @@ class Manifest:
     async def step(self) -> float:
         """Update the copy, and return the seconds until the next update. Raises Sealed."""
         entries = [
-            msgspec.structs.replace(
-                entry, args=("",) * len(entry.args), env=tuple(f"{item.partition('=')[0]}=" for item in entry.env)
-            )
+            entry.without_secrets()
             async for _, _, registration in catalog.registrations(Transaction(self._consensus, self._barrier()))
             for entry in registration.versions.values()
         ]

@@ -114,6 +114,9 @@ from holdfast.server.replication.connections import clear_caches_after_restores,
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
+from holdfast.server.requirements.host import Host
+from holdfast.server.requirements.members import MemberRequirements
+from holdfast.server.requirements.stored import StoredRequirements
 from holdfast.server.sealing import Sealing
 from holdfast.server.service.backup_target import BackupTargetMonitor
 from holdfast.server.service.checks import FailedCheck
@@ -280,6 +283,14 @@ class Node:
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
         self._write_queues = RecordQueues(core_settings(config).limits)
+        self._requirements = MemberRequirements(
+            StoredRequirements(self._plugins),
+            Host(self._plugins, self._plugin_host.settings, self._hsm),
+            self._raft,
+            self._network,
+            self._barrier,
+            runtime.on_inconsistent,
+        )
         self._replication = NodeReplication(
             config,
             self._raft,
@@ -289,6 +300,7 @@ class Node:
             self._metrics,
             runtime,
             self._can_audit,
+            check_requirements=self._requirements.check_promotion,
             write_queues=self._write_queues,
             on_role_change=self._replication_role_changed,
         )
@@ -500,6 +512,7 @@ class Node:
                 audit_search=self._auditing.search,
                 destinations=self._destinations.read,
                 fallbacks=self._destinations.read_fallbacks,
+                check_members=self._requirements.diagnose,
                 system=[
                     *audit_mounts(self._auditing.devices),
                     *catalog_mounts(self._plugins, sorted(self._auditing.devices.types), self._plugin_host.settings),

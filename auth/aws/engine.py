@@ -48,6 +48,8 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.helpers.imported import IMPORTED
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.needs import BOTOCORE, Need
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, Format, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -207,6 +209,11 @@ class AwsMethod:
         except LoginRejected:
             return None
         return role.params.login("", metadata=metadata)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("role/", Role, stored_at="roles/", needs=_role_needs))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles that would now fail validation, or that let a caller choose the inferred EC2 instance."""
@@ -462,6 +469,15 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
         bound_ids=tuple(resolved),
         tag_key=role.tag_key or ctx.random_bytes(32).hex(),
     )
+
+
+def _role_needs(role: Role) -> Sequence[Need]:
+    """Return the library for EC2 and IAM lookups, if a login or a write of the role makes one."""
+    arns = role.bound_iam_principal_arn
+    reads_instance = role.auth_type == "ec2" or role.inferred_entity_type
+    reads_path = any(":role/" in arn and arn.endswith("*") and not arn.endswith(":role/*") for arn in arns)
+    reads_ids = role.resolve_aws_unique_ids and any(map(principals.is_principal, exact_arns(arns)))
+    return [BOTOCORE] if reads_instance or reads_path or reads_ids else []
 
 
 class _Roles(Roles[Role]):

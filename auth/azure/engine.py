@@ -36,6 +36,7 @@ from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, parameter
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -133,6 +134,11 @@ class AzureMethod:
             *_ROLES.paths(),
             login_path(_REJECTED, _login, _LOGIN, "Log in with the access token of a managed identity."),
         )
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("role/", Role, stored_at="roles/"))
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report problems of the stored roles."""

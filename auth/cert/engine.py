@@ -43,6 +43,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -150,6 +151,11 @@ class CertMethod:
                     " different or no longer accepted by the role: log in again"
                 )
         return role.params.login("", metadata=metadata)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("certs/", Role, stored_at="roles/"))
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles that would fail validation, or cause a warning, if they were written now."""

@@ -51,6 +51,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import InvalidArgument
@@ -184,6 +185,11 @@ class GcpMethod:
         """Delete the key that a root rotation has replaced."""
         await ROTATION.delete_retired(context, view)
         return False
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("role/", Role, stored_at="roles/"))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings, and stored roles that would fail validation if they were written now."""

@@ -48,6 +48,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
@@ -179,6 +180,11 @@ class JwtMethod:
                 unauthenticated=True,
             ),
         )
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("role/", Role, stored_at="roles/"))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings, and stored roles that would now fail validation or cause a warning."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+import msgspec
 import pkcs11
 from pkcs11 import MGF, Attribute, GCMParams, KeyType, Mechanism, ObjectClass
 from pkcs11.util.ec import decode_ec_private_key, encode_ec_public_key, encode_named_curve_parameters
@@ -96,6 +97,8 @@ def run_operation(session: Any, order: HsmRequest) -> HsmResponse:
             case "destroy":
                 _destroy(session, order)
                 return HsmResponse()
+            case "find":
+                return _find(session, order)
             case "use":
                 return HsmResponse(data=_use(session, order))
     except pkcs11.NoSuchKey:
@@ -180,6 +183,17 @@ def _destroy(session: Any, order: HsmRequest) -> None:
     wanted: Mapping[Any, Any] = {Attribute.LABEL: order.label, **({Attribute.ID: order.id} if order.id else {})}
     for token_object in list(session.get_objects(wanted)):
         token_object.destroy()
+
+
+def _find(session: Any, order: HsmRequest) -> HsmResponse:
+    """Respond with one byte for each key: whether the token holds it, and not only its HMAC secret."""
+
+    def holds(label: str, object_id: bytes) -> bool:
+        objects = list(session.get_objects({Attribute.LABEL: label, Attribute.ID: object_id}))
+        return any(found[Attribute.KEY_TYPE] != KeyType.GENERIC_SECRET for found in objects)
+
+    flags = bytes(holds(*key) for key in msgspec.msgpack.decode(order.value))
+    return HsmResponse(data=flags, problem="" if all(flags) else "key")
 
 
 def _use(session: Any, order: HsmRequest) -> bytes:

@@ -35,11 +35,11 @@ class HsmRequest(msgspec.Struct, frozen=True, kw_only=True):
     id: the id of one object; empty to destroy all of them.
     type: the key type, as the transit engine names it.
     does, algorithm: the cryptographic operation, and its algorithm as named in JSON Web Algorithms.
-    value: the input data, or the key to import.
+    value: the input data, the key to import, or the labels and ids to find in msgpack.
     seconds: the timeout.
     """
 
-    operation: Literal["generate", "import", "use", "destroy"]
+    operation: Literal["generate", "import", "use", "destroy", "find"]
     label: str
     id: bytes = b""
     type: str = ""

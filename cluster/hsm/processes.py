@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from asyncio.subprocess import DEVNULL, PIPE, Process
+from collections.abc import Sequence
 from pathlib import Path
 
 import msgspec
@@ -83,6 +84,11 @@ class Hsm:
         """Destroy one object of a key, or all of them. Missing objects are ignored."""
         await self._run(HsmRequest(operation="destroy", label=label, id=object_id), DESTROY_S)
 
+    async def holds(self, keys: Sequence[tuple[str, bytes]]) -> list[bool]:
+        """Return whether the token has each key, given its label and its object's id."""
+        flags = await self._run(HsmRequest(operation="find", label="", value=msgspec.msgpack.encode(keys)), USE_S)
+        return list(map(bool, flags))
+
     def open(self) -> None:
         """Accept requests again; the next one logs in."""
         self._closed = False
@@ -134,7 +140,7 @@ class Hsm:
                     f"the HSM does not allow importing this key ({response.message}): generate the key in the"
                     " HSM, or import it without the HSM"
                 )
-            case "key":
+            case "key" if order.operation != "find":
                 raise FailedPrecondition(
                     "the HSM does not hold this version of the key: check that every node uses the same"
                     " token, or restore the token from its own backup"

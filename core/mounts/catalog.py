@@ -6,7 +6,7 @@ plug-ins. Every namespace can read it, and only the root namespace can change it
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any
 
@@ -27,7 +27,6 @@ from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.binary.catalog import Entry
 from holdfast.core.plugin.binary.process import Settings, find_problem
 from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
@@ -150,18 +149,6 @@ class CatalogEngine:
 
     def _loaded(self, kind: str, name: str) -> dict[str, Any] | None:
         return next((entry for entry in self._entries if (entry["type"], entry["name"]) == (kind, name)), None)
-
-    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
-        """Report the binary plug-ins that the serving node cannot run."""
-        if not ctx.scope.is_root:
-            return
-        async for kind, name, registration in catalog.registrations(view, catalog.FOLDER):
-            for entry in registration.versions.values():
-                if problem := await ctx.compute(find_problem, self._settings, entry):
-                    remedy = "correct it, and run `holdfastd diagnose` on every node"
-                    yield Finding(
-                        f"{kind}/{name}", f"{entry.version or 'unversioned'}: {problem}", remedy, invalid=True
-                    )
 
 
 def _parse_entry(ctx: HandlerContext) -> Entry:

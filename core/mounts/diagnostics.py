@@ -11,8 +11,9 @@ moment of an upgrade.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing
+from dataclasses import replace
 from typing import Any
 
 from holdfast.core.inconsistencies import reports
@@ -41,6 +42,12 @@ _INCOMPLETE = Finding(
     "", "the mount was not fully checked, because a record could not be read", "repair any such record, and check again"
 )
 
+CheckMembers = Callable[[Transaction, Callable[[Scope, str], bool]], Awaitable[Sequence[tuple[str, Finding]]]]
+"""Returns what the members lack for the mounts that a predicate selects, each with its mount's type.
+
+A finding's path is from the root namespace, or empty if it concerns no object.
+"""
+
 
 class Diagnostics:
     """Serves `sys/diagnostics`. mounted: returns the mounts of a namespace, given its mount table.
@@ -52,7 +59,13 @@ class Diagnostics:
     help = "Stored configuration that is invalid or risky."
     sole_routes = ("",)
 
-    def __init__(self, mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]], report: Report) -> None:
+    def __init__(
+        self,
+        mounted: Callable[[MountTable, Scope], Sequence[MountedEngine]],
+        report: Report,
+        check_members: CheckMembers | None,
+    ) -> None:
+        self._check_members = check_members
         self._mounted = mounted
         self._report = report
 
@@ -97,7 +110,12 @@ class Diagnostics:
                     findings += await view.unchecked(self._check_namespace(ctx, view, scope, room))
             if len(findings) > FINDINGS_MAX:
                 break
-        return findings
+
+        def selects(scope: Scope, path: str) -> bool:
+            return ctx.scope.contains(scope) and _selected(ctx, scope, path) and not namespaces.locked(scope.path)
+
+        unmet = await view.unchecked(self._check_members(view, selects)) if self._check_members else ()
+        return _describe_unmet(ctx, unmet) + findings
 
     async def _check_namespace(
         self, ctx: HandlerContext, txn: Transaction, scope: Scope, limit: int
@@ -126,6 +144,15 @@ class Diagnostics:
                 findings.append(_to_response(base, mount.engine.type, _INCOMPLETE))
             await asyncio.sleep(0)
         return findings
+
+
+def _describe_unmet(ctx: HandlerContext, unmet: Sequence[tuple[str, Finding]]) -> list[dict[str, Any]]:
+    findings = []
+    for type_, finding in unmet:
+        path = finding.path.removeprefix(ctx.scope.path) or "sys/"
+        if path.endswith("/") or path.startswith(ctx.data["prefix"]):
+            findings.append(_to_response("", type_, replace(finding, path=path)))
+    return findings
 
 
 async def _describe(

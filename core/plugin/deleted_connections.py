@@ -26,7 +26,7 @@ from holdfast.storage.view import View, transaction_of
 SHARED_INDEX = "shared/core/deleted-connections"
 LOCAL_INDEX = "local/deleted-connections"
 
-_FOLDER = "deleted-connections"
+FOLDER = "deleted-connections"
 _COUNTER = "connection-deletions"
 _FINDINGS_MAX = 1000
 
@@ -66,7 +66,7 @@ async def retain(view: StorageView, path: str, **selector: str) -> None:
     if record is None or not isinstance(view, View):  # there are no leases outside a node
         return
     number = await _count_deletions(view) + 1
-    retained = f"{_FOLDER}/{path}/{number}"
+    retained = f"{FOLDER}/{path}/{number}"
     records.save(view, _COUNTER, _Counter(deletions=number))
     view.put(retained, record)
     mount = view.prefix.rpartition("/")[2]
@@ -84,9 +84,9 @@ async def find_for_revocation(
     current = await records.find(view, path, kind)
     if not _precedes(context.private, await _count_deletions(view)):
         return current
-    numbers = sorted(int(name) for name in await all_names(view, f"{_FOLDER}/{path}") if name.isdigit())
+    numbers = sorted(int(name) for name in await all_names(view, f"{FOLDER}/{path}") if name.isdigit())
     deleted = [
-        await records.find(view, f"{_FOLDER}/{path}/{number}", kind)
+        await records.find(view, f"{FOLDER}/{path}/{number}", kind)
         for number in numbers
         if _precedes(context.private, number)
     ]
@@ -115,7 +115,7 @@ async def find_address(
 
 async def diagnose(view: StorageView) -> AsyncIterator[Finding]:
     """Report the deleted connections that a mount still has."""
-    for path in sorted({name.rpartition("/")[0] for name in await walk(view, _FOLDER, limit=_FINDINGS_MAX)}):
+    for path in sorted({name.rpartition("/")[0] for name in await walk(view, FOLDER, limit=_FINDINGS_MAX)}):
         yield Finding(
             path,
             "a deleted connection is retained, with its credentials, to revoke the leases that it issued",

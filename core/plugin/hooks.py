@@ -15,6 +15,7 @@ from holdfast.core.plugin.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.inventory import Inventory
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
 from holdfast.core.plugin.probes import Probe
@@ -74,6 +75,8 @@ class Hooks:
     """See `attention.py`."""
     external_state: ExternalState = field(default_factory=ExternalState)
     """See `external_state.py`."""
+    inventory: Inventory = field(default_factory=Inventory)
+    """See `inventory.py`."""
     connection_probe: Probe | None = None
     """See `probes.py`."""
     deferrable_folder: str = ""
@@ -92,6 +95,8 @@ def resolve_hooks(engine: Engine) -> Hooks:
         declared.pop("attention", None)
     if not isinstance(declared.get("external_state"), ExternalState):
         declared.pop("external_state", None)
+    if not isinstance(declared.get("inventory"), Inventory):
+        declared.pop("inventory", None)
     declared["revokes_in_view"] = declared.get("revokes_in_view") is True
     declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
     return Hooks(**declared)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import islice
@@ -49,7 +49,7 @@ from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
 from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
-from holdfast.core.policy.rules import Capability
+from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
     BLOCKING_TEXT,
     StoredPolicies,
@@ -190,12 +190,17 @@ class _Policies:
             if text == BLOCKING_TEXT:
                 problem = "the import could not translate this policy, so its tokens are denied every request"
                 yield Finding(name, problem, "write the policy again", invalid=True)
-            rules = await self._policies.parse(text)
-            for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
-                yield Finding(name, problem, "correct or remove the rule", invalid=True)
-            for problem in islice(weak_restrictions(rules), _PROBLEMS_MAX):
-                yield Finding(name, problem, "check that the rule denies what you intend")
+            for finding in diagnose_rules(name, await self._policies.parse(text), accessors):
+                yield finding
             await asyncio.sleep(0)
+
+
+def diagnose_rules(path: str, rules: Sequence[Rule], accessors: set[str]) -> Iterator[Finding]:
+    """Yield the findings of one policy. accessors: those of the auth methods that its templates may name."""
+    for problem in islice(unmatchable_rules(rules, accessors), _PROBLEMS_MAX):
+        yield Finding(path, problem, "correct or remove the rule", invalid=True)
+    for problem in islice(weak_restrictions(rules), _PROBLEMS_MAX):
+        yield Finding(path, problem, "check that the rule denies what you intend")
 
 
 async def _mount_accessors(ctx: HandlerContext, view: StorageView) -> set[str]:

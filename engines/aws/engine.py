@@ -34,7 +34,9 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_http_url
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.needs import BOTOCORE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import (
     ROTATION_FIELDS,
@@ -236,6 +238,11 @@ class AwsEngine:
             )
         save(view, f"{CONFIG}/{ROOT}", root)
         return Response(warnings=warnings)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles, and AWS's library."""
+        return Inventory(StoredObjects(f"{ROLES}/", Role), needs=[BOTOCORE])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings."""

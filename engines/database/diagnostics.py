@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
+
+import msgspec
 
 from holdfast.core.plugin import StorageView, deleted_connections
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
-from holdfast.engines.database.drivers import Connections, is_allowed
-from holdfast.engines.database.records import CONFIG, STATIC, Config, StaticRole, find
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, find_libraries, is_allowed
+from holdfast.engines.database.records import CONFIG, STATIC, Binary, Config, StaticRole, find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 
@@ -35,5 +39,21 @@ async def _diagnose_connection(connections: Connections, path: str, config: Conf
         return risk_findings(path, await connections.all_risks(config))
     except InvalidArgument as error:
         return [Finding(path, error.message, f"write it again with a valid {error.field}", invalid=True)]
-    except FailedPrecondition as error:
-        return [Finding(path, error.message, "install the driver's extra")]
+    except FailedPrecondition:  # a missing library, which the inventory reports for every node
+        return []
+
+
+def _connection_from_response(_kind: object, data: Mapping[str, Any]) -> Config:
+    name = data["plugin_name"]
+    if data.get("plugin_version") or name not in (*DRIVERS, *USER_DRIVERS):
+        return Config(plugin_name=name, binary=Binary("", ""))
+    details = data["connection_details"]
+    settings = {key: value for key, value in details.items() if key not in Config.__struct_fields__}
+    attributes = {key: value for key, value in details.items() if value and key not in settings}
+    return msgspec.structs.replace(Config(plugin_name=name, settings=settings), **attributes)
+
+
+INVENTORY = Inventory(
+    StoredObjects(f"{CONFIG}/", Config, needs=find_libraries, rebuild=_connection_from_response),
+    StoredObjects(f"{deleted_connections.FOLDER}/{CONFIG}/", Config, needs=find_libraries, rebuild=None),
+)

@@ -18,6 +18,7 @@ from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
+from holdfast.core.plugin.needs import PSYCOPG, PYMYSQL, Library
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.binary.driver import PluginUsers
@@ -44,6 +45,14 @@ USER_DRIVERS: Mapping[str, tuple[str, str, str]] = {
     "valkey-database-plugin": ("redis", "DRIVER", "redis"),
 }
 """For each `plugin_name` of a database without SQL: the module, the name of its `UserDriver`, and the extra."""
+
+_LIBRARIES = {
+    "postgresql": PSYCOPG,
+    "mysql": PYMYSQL,
+    "mongodb": Library("pymongo", "mongodb"),
+    "redis": Library("redis", "redis"),
+}
+"""The client library of each driver's module."""
 
 CONNECTIONS_MAX = 4
 """The default limit on concurrent connections to a database, as in Vault."""
@@ -220,6 +229,12 @@ async def _load(module_name: str, driver_name: str, extra: str) -> Any:
             f"{error.name} is not installed on this node: run pip install 'holdfast-secrets[{extra}]' on every node"
         ) from None
     return getattr(module, driver_name)
+
+
+def find_libraries(config: Config) -> list[Library]:
+    """Return the client library of a connection. A binary plugin has none."""
+    driver = DRIVERS.get(config.plugin_name) or USER_DRIVERS.get(config.plugin_name)
+    return [] if driver is None or config.binary is not None else [_LIBRARIES[driver[0]]]
 
 
 def is_allowed(config: Config, role: str) -> bool:

@@ -68,7 +68,7 @@ from holdfast.engines.database.credential_types import (
     check_issuable,
     key_config,
 )
-from holdfast.engines.database.diagnostics import diagnose_mount
+from holdfast.engines.database.diagnostics import INVENTORY, diagnose_mount
 from holdfast.engines.database.driver import Revocation, Tls, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
 from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, check_allowed, is_allowed
@@ -310,6 +310,7 @@ class DatabaseEngine:
     """The database secrets engine. All persistent state is in the storage view."""
 
     type = "database"
+    inventory = INVENTORY
     help = "Dynamic database credentials, compatible with Vault's database engine."
     presentation = EnginePresentation(
         response_fields=(

@@ -38,6 +38,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
@@ -243,6 +244,11 @@ class KubernetesEngine:
         warnings = insecure.accept(_config_risks(config))
         save(view, CONFIG, config)
         return Response(warnings=warnings)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects(f"{_ROLES.path}/", Role))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings and retained connections."""

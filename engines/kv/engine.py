@@ -92,6 +92,7 @@ from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.engines.kv.rotation.databases import Databases
 from holdfast.engines.kv.rotation.paths import ROTATION_PATHS
 from holdfast.engines.kv.rotation.random_password import RULES, random_password
+from holdfast.engines.kv.rotation.rotators import INVENTORY
 from holdfast.engines.kv.rotation.runner import BuildArn, Services, rotate_due
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.snapshot_import import UNVERSIONED_IMPORT_PATH, VERSIONED_IMPORT_PATH
@@ -117,6 +118,7 @@ class KvEngine:
 
     help = "Versioned secrets, compatible with Vault's KV version 2."
     external_state = ExternalState(rotated=(ROTATED_SECRETS,))
+    inventory = INVENTORY
     attention = (
         RecordCheck("rotation/", inspect_rotation),
         RecordCheck(

@@ -40,7 +40,9 @@ from holdfast.core.plugin.helpers.ldap import (
 )
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
+from holdfast.core.plugin.needs import LDAP3
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import (
     ROTATION_FIELDS,
@@ -234,6 +236,15 @@ class LdapEngine:
         config = await find(view, f"{CONFIG}/{ROOT}", Config)
         assert config is not None
         await self._threads(try_servers, config, config.bind_name, config.password, until)
+
+    @property
+    def inventory(self) -> Inventory:
+        """The configuration, the dynamic roles, and the LDAP library."""
+        return Inventory(
+            StoredObjects("config", Config, stored_at=f"{CONFIG}/{ROOT}"),
+            StoredObjects(f"{ROLES}/", Role),
+            needs=[LDAP3],
+        )
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings and retained connections."""

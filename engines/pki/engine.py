@@ -28,6 +28,7 @@ from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -48,7 +49,7 @@ from holdfast.engines.pki.issue_sign import ROLES
 from holdfast.engines.pki.managed import renewal
 from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
-from holdfast.engines.pki.managed.store import FOLDER
+from holdfast.engines.pki.managed.store import FOLDER, MANAGED_CERTIFICATES
 from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
 from holdfast.engines.pki.presentation import PRESENTATION
 from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
@@ -161,6 +162,11 @@ class PkiEngine:
         if serial is None:
             raise InvalidArgument("serial_number must be hexadecimal", field="serial_number")
         return {"serial": encoding.serial_key(serial)}
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles, and the managed certificates for their HSM keys."""
+        return Inventory(StoredObjects("roles/", role.Role), MANAGED_CERTIFICATES)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles with a pattern or template that can never match."""

@@ -38,6 +38,7 @@ from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
+from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.presentation import CREATES_ONLY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
@@ -148,6 +149,10 @@ class _Roles(Folder[Role | PasswordRole]):
 
 _ANY_ROLE: Any = Role | PasswordRole
 _ROLES = _Roles("roles", _ANY_ROLE, name="The name of the role.", capture="role")
+
+
+def _role_from_response(_kind: object, data: Mapping[str, Any]) -> Role | PasswordRole:
+    return from_response(PasswordRole, data) if data["key_type"] == "otp" else from_response(Role, data)
 
 
 class Authority(msgspec.Struct, frozen=True, kw_only=True):
@@ -287,6 +292,11 @@ class SshEngine:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the one-time password of a terminated lease, if it is still unused."""
         view.delete(context.private["otp"])
+
+    @property
+    def inventory(self) -> Inventory:
+        """The roles."""
+        return Inventory(StoredObjects("roles/", _ANY_ROLE, rebuild=_role_from_response))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report stored roles with a pattern or template that can never match."""

@@ -33,7 +33,7 @@ from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.key_rotation import inspect_key, rotate_due
 from holdfast.engines.transit.presentation import PRESENTATION
-from holdfast.engines.transit.store import DELETED, KEYS
+from holdfast.engines.transit.store import DELETED, INVENTORY, KEYS
 
 
 class TransitEngine:
@@ -44,6 +44,7 @@ class TransitEngine:
     presentation = PRESENTATION
     period_s = 60.0
     work_folders = ("",)
+    inventory = INVENTORY
     attention = (RecordCheck(f"{KEYS}/", inspect_key),)
 
     def __init__(self, hsm: Hsm | None = None) -> None:

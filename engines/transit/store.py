@@ -24,6 +24,8 @@ from holdfast.core.plugin import MALFORMED, StorageView, records
 from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
@@ -213,3 +215,10 @@ def _parse(record: bytes | None) -> Key | None:
 def _check_format(number: int, record: bytes) -> None:
     if number != 1:
         raise NewerRecord(f"a key has the unsupported format {number}: upgrade this node", record)
+
+
+def _hsm_keys(key: Key) -> list[HsmKey]:
+    return [HsmKey(label_of(key.id), version.hsm) for version in key.versions.values() if version.hsm]
+
+
+INVENTORY = Inventory(StoredObjects(f"{KEYS}/", Key, needs=_hsm_keys, rebuild=None))

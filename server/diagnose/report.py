@@ -25,6 +25,7 @@ from holdfast.server.diagnose.cluster import (
 from holdfast.server.diagnose.data_folder import check_data_folder
 from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
 from holdfast.server.diagnose.host import check_host
+from holdfast.server.diagnose.libraries import check_libraries
 from holdfast.server.diagnose.network import check_names, check_peers, check_ports
 from holdfast.server.diagnose.plugins import check_plugins
 from holdfast.server.diagnose.running_node import check_running_node
@@ -43,6 +44,7 @@ CHECKS: tuple[Check, ...] = (
     check_replication,
     check_import,
     check_drill,
+    check_libraries,
     check_plugins,
     check_host,
 )

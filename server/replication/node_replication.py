@@ -34,7 +34,7 @@ from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.inheritance import Inheritance
 from holdfast.server.replication.metrics import ReplicationCollector
 from holdfast.server.replication.operation_token import OperationTokens
-from holdfast.server.replication.readiness import Readiness
+from holdfast.server.replication.readiness import CheckRequirements, Readiness
 from holdfast.server.replication.recovery_log import RecoveryLog
 from holdfast.server.settings.scopes import compute_digests
 from holdfast.server.sys.recovery import RecoveryPaths
@@ -81,6 +81,7 @@ class NodeReplication(Replication):
         runtime: Runtime,
         can_audit: Callable[[], Awaitable[bool]],
         *,
+        check_requirements: CheckRequirements,
         write_queues: RecordQueues,
         on_role_change: Callable[[ClusterRole, ClusterRole], None],
     ) -> None:
@@ -100,7 +101,7 @@ class NodeReplication(Replication):
         self._members = network
         serve_supported_level(network)
         self._proposing = proposing
-        self.readiness = Readiness(self, raft, barrier, runtime, can_audit)
+        self.readiness = Readiness(self, raft, barrier, runtime, can_audit, check_requirements)
         metrics.add_collector(ReplicationCollector(self, self.readiness, raft, runtime))
 
     def reload_certificates(self) -> None:

@@ -137,7 +137,7 @@ class Promoter:
         return replication_state, (*warnings, *await self._audit_warnings())
 
     async def dry_run(self, mode: Mode) -> tuple[dict[str, Any], tuple[str, ...]]:
-        """Check that this secondary can decrypt and load its data. Return the report and a promotion's warnings."""
+        """Check that this secondary can decrypt and use its data. Return the report and a promotion's warnings."""
         transitions = self._replication.transitions
         transitions.promotion_wait_s(mode)  # fail before the long check if the role or mode is wrong
         result = await self._readiness.check()
@@ -151,6 +151,10 @@ class Promoter:
             gaps = await find_gaps(self._raft, self._barrier())
             missing += gaps.paths
             warnings += [gaps.warning()] if missing else []
+        if self._readiness.copied and not result.problems:
+            unmet, unchecked = await self._readiness.check_requirements()
+            problems = (*problems, *unmet)
+            warnings += unchecked
         report = {
             "dry_run": True,
             "promotable": not problems,

@@ -36,6 +36,8 @@ PAGE_RECORDS, PAGE_BYTES = 200, 512 * 1024
 
 _REVISION_BYTES = 8
 
+CheckRequirements = Callable[[], Awaitable[tuple[list[str], list[str]]]]
+
 _log = structlog.stdlib.get_logger(__name__)
 
 
@@ -54,6 +56,7 @@ class Readiness:
 
     barrier: returns the barrier; raises Sealed.
     can_audit: tests this node's audit devices.
+    check_requirements: returns the problems and the warnings about the members' drivers, plugins and HSMs.
     """
 
     def __init__(
@@ -63,7 +66,9 @@ class Readiness:
         barrier: Callable[[], Barrier],
         runtime: Runtime,
         can_audit: Callable[[], Awaitable[bool]],
+        check_requirements: CheckRequirements,
     ) -> None:
+        self.check_requirements = check_requirements
         self._replication = replication
         self._raft = raft
         self._barrier = barrier

@@ -23,7 +23,8 @@ def diagnose(app: App, config: str | None, prefix: str, *, production: bool) -> 
     """Check the cluster's stored configuration, or this host, for problems.
 
     Without -config, reports roles, policies and other stored configuration that is invalid or risky, in the namespace
-    and its descendants. The token needs read and sudo on sys/diagnostics.
+    and its descendants, and each member that lacks a driver, a plugin or an HSM key for it. The token needs read and
+    sudo on sys/diagnostics.
 
     With -config, checks the node's configuration file, certificates, data directory, DNS names, ports, peers, seals,
     clocks and resource limits. Run it as the node's user, before the first start or while the node runs.

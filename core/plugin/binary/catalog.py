@@ -50,6 +50,11 @@ class Entry(msgspec.Struct, frozen=True):
     def __repr__(self) -> str:
         return f"<Entry {self.kind}/{self.name} {self.version}>"
 
+    def without_secrets(self) -> Entry:
+        """Return the entry without the values of its arguments and variables."""
+        names = tuple(f"{item.partition('=')[0]}=" for item in self.env)
+        return msgspec.structs.replace(self, args=("",) * len(self.args), env=names)
+
 
 class Registration(msgspec.Struct, frozen=True):
     """The record of a plugin name."""

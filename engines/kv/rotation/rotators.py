@@ -14,7 +14,9 @@ import msgspec
 
 from holdfast.core.plugin import Duration, Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.names import names_in
+from holdfast.core.plugin.needs import PSYCOPG, PYMYSQL
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -71,6 +73,19 @@ class Rotator(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return f"<Rotator {self.type}>"
+
+
+_LIBRARIES = {"postgresql": [PSYCOPG], "mariadb": [PYMYSQL]}
+
+INVENTORY = Inventory(
+    StoredObjects(
+        f"{FOLDER}/",
+        Rotator,
+        needs=lambda rotator: _LIBRARIES.get(rotator.type, []),
+        rebuild=lambda _kind, data: Rotator(type=data["type"]),
+    ),
+    applies=lambda options: options.get("version") != "1",
+)
 
 
 async def write_rotator(ctx: HandlerContext, view: StorageView) -> Response:

@@ -8,6 +8,8 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
+from holdfast.core.plugin.inventory import StoredObjects
+from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import records
 from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Policy
@@ -117,3 +119,12 @@ def _schedule(
         view.delete(f"{DUE}/{old_hour}/{name}")
     if new_hour:
         view.put(f"{DUE}/{new_hour}/{name}", b"")
+
+
+def _hsm_keys(managed: ManagedCertificate) -> list[HsmKey]:
+    return [HsmKey(label_of(managed.id), version.hsm) for version in managed.versions.values() if version.hsm]
+
+
+MANAGED_CERTIFICATES = StoredObjects(
+    "managed/certificates/", ManagedCertificate, stored_at=f"{FOLDER}/", needs=_hsm_keys, rebuild=None
+)

@@ -59,6 +59,15 @@ def google_token(scopes: Sequence[str], now_s: int, subject: str = "") -> str:
     return _request_token(problem, url, _FORM, form, node_proxy())
 
 
+def needs_google_sdk() -> bool:
+    """Return whether the node has a credentials file that only Google's SDK can use."""
+    try:
+        path = _google_credentials_file()
+        return path is not None and json.loads(path.read_bytes())["type"] in _SDK_TYPES
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
+
+
 def _google_sdk_token(info: Mapping[str, Any], scopes: Sequence[str]) -> str:
     """Return a token for credentials that need a token exchange, such as those of workload identity federation."""
     try:

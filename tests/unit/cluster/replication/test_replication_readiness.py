@@ -31,7 +31,12 @@ class Secondary:
             cluster.runtime("a"),
         )
         self.readiness = readiness.Readiness(
-            self.replication, cluster.raft, lambda: cluster.seal.barrier, self.runtime, AsyncMock(return_value=True)
+            self.replication,
+            cluster.raft,
+            lambda: cluster.seal.barrier,
+            self.runtime,
+            AsyncMock(return_value=True),
+            AsyncMock(return_value=([], [])),
         )
         self.promoter = Promoter(self.replication, self.readiness, cluster.raft, lambda: cluster.seal.barrier)
 

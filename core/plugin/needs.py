@@ -1,0 +1,43 @@
+"""What a stored object can need from a node. Members send these values to each other, so they contain no secret."""
+
+from __future__ import annotations
+
+import msgspec
+
+from holdfast.core.plugin.binary.catalog import Entry
+
+
+class Library(msgspec.Struct, frozen=True, tag="library"):
+    """A Python module that an extra of holdfast-secrets installs."""
+
+    module: str
+    extra: str
+
+
+class HsmKey(msgspec.Struct, frozen=True, tag="hsm_key"):
+    """One version of a key in the node's HSM."""
+
+    label: str
+    object_id: bytes
+
+
+class PythonPlugin(msgspec.Struct, frozen=True, tag="python_plugin"):
+    """A plugin that the node loads from its configuration."""
+
+    kind: str
+    name: str
+
+
+class PluginFile(msgspec.Struct, frozen=True, tag="plugin_file"):
+    """The program of a binary plugin."""
+
+    entry: Entry
+    """Without the values of its arguments and variables."""
+
+
+Need = Library | HsmKey | PythonPlugin | PluginFile
+
+BOTOCORE = Library("botocore", "aws")
+LDAP3 = Library("ldap3", "ldap")
+PSYCOPG = Library("psycopg", "databases")
+PYMYSQL = Library("pymysql", "databases")

@@ -1,0 +1,1 @@
+"""Checks that nodes have the libraries, plugins and HSM keys that the stored objects need."""

@@ -1,0 +1,71 @@
+"""Checks needs against this node's installation, plugin directory and HSM."""
+
+from __future__ import annotations
+
+import asyncio
+import importlib
+from collections.abc import Sequence
+
+import msgspec
+
+from holdfast.cluster.hsm.processes import Hsm
+from holdfast.core.plugin.binary.process import Settings, find_problem
+from holdfast.core.plugin.catalog import Plugin
+from holdfast.core.plugin.needs import HsmKey, Library, Need, PluginFile, PythonPlugin
+from holdfast.proto.errors import HoldfastError
+
+
+class Unmet(msgspec.Struct, frozen=True):
+    """Why a node does not meet a need, and what to do."""
+
+    problem: str
+    remedy: str
+
+
+_NO_HSM = Unmet("the key is in an HSM, but the node has none", "add `hsm` to its node.yaml")
+_NO_KEY = Unmet(
+    "the node's HSM does not hold every version of the key", "use the token that has the key, or replicate it there"
+)
+
+
+def check_library(library: Library) -> Unmet | None:
+    """Import a library, and return why that fails. Blocks."""
+    try:
+        importlib.import_module(library.module)
+    except Exception:  # noqa: BLE001  (a broken library may raise anything)
+        remedy = f"install the `full` lock, or holdfast-secrets[{library.extra}]"
+        return Unmet(f"{library.module} of the extra `{library.extra}` cannot be imported", remedy)
+    return None
+
+
+class Host:
+    """What this node has. settings: None without a plugin directory."""
+
+    def __init__(self, plugins: Sequence[Plugin], settings: Settings | None, hsm: Hsm | None) -> None:
+        self._loaded = {PythonPlugin(plugin.kind, plugin.type) for plugin in plugins}
+        self._settings = settings
+        self._hsm = hsm
+
+    async def check(self, needs: Sequence[Need]) -> list[Unmet | None]:
+        """Return a result for each need, in order."""
+        keys = await self._check_keys([need for need in needs if isinstance(need, HsmKey)])
+        return [keys.get(need) if isinstance(need, HsmKey) else await self._check_code(need) for need in needs]
+
+    async def _check_code(self, need: Library | PythonPlugin | PluginFile) -> Unmet | None:
+        match need:
+            case Library():
+                return await asyncio.to_thread(check_library, need)
+            case PythonPlugin() if need not in self._loaded:
+                return Unmet(f"the plugin {need.name} is not loaded", "add it to `plugins` in node.yaml")
+            case PluginFile(entry) if problem := await asyncio.to_thread(find_problem, self._settings, entry):
+                return Unmet(f"{entry.version or 'unversioned'}: {problem}", "correct it, or deregister the plugin")
+        return None
+
+    async def _check_keys(self, keys: Sequence[HsmKey]) -> dict[HsmKey, Unmet]:
+        if self._hsm is None or not keys:
+            return dict.fromkeys(keys, _NO_HSM)
+        try:
+            held = await self._hsm.holds([(key.label, key.object_id) for key in keys])
+        except HoldfastError as error:
+            return dict.fromkeys(keys, Unmet(error.message, "repair the node's access to its HSM"))
+        return {key: _NO_KEY for key, is_held in zip(keys, held, strict=True) if not is_held}
