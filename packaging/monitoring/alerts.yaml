@@ -161,6 +161,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less than 1 GB above its disk reserve. Free space before writes fail."
           runbook: docs/operations/troubleshooting.md#low-disk-space
+      - alert: HoldfastDiskSlow
+        expr: avg_over_time(holdfast_slow_disk[5m]) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} takes over 100 ms to sync its log. Check the disk of its data directory."
+          runbook: docs/operations/troubleshooting.md#slow-disk
       - alert: HoldfastAuditDeviceFailing
         expr: |
           sum by (job, device) (

@@ -132,6 +132,7 @@ tests:
       - {series: 'holdfast_event_loop_stalls_total{job="h"}', values: "0x20 5+5x20"}
       - {series: 'holdfast_disk_room_bytes{job="h"}', values: "5000000000x20 500000000x20"}
       - {series: 'holdfast_audit_failures_total{job="h", device="file/"}', values: "_x38 1x3"}
+      - {series: 'holdfast_slow_disk{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_foreign_peers{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_state_differing{job="h"}', values: "0x20 1x20"}
       - {series: 'holdfast_snapshot_failures_total{job="h"}', values: "0x20 1x20"}
@@ -165,6 +166,7 @@ tests:
           - {labels: '{alertname="HoldfastLeasesNotRevoked"}', value: 1}
           - {labels: '{alertname="HoldfastPkiCertificatesExpiring"}', value: 1}
           - {labels: '{alertname="HoldfastPromotionCheckFailing"}', value: 1}
+          - {labels: '{alertname="HoldfastDiskSlow"}', value: 1}
           - {labels: '{alertname="HoldfastHistoriesDiffer"}', value: 1}
           - {labels: '{alertname="HoldfastReplicasDiffer"}', value: 1}
           - {labels: '{alertname="HoldfastReplicationBehind"}', value: 2}

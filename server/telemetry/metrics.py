@@ -343,6 +343,8 @@ class _StateCollector:
             ),
             ("state_differing", "Members whose state differs from this leader's.", len(consensus.state_differing)),
             ("foreign_peers", "Peers that are rejected for having another history.", len(consensus.foreign_peers)),
+            ("log_sync_seconds", "Median duration of the Raft log's recent syncs.", consensus.sync_s),
+            ("slow_disk", "1 when the Raft log's syncs take at least 100 ms.", consensus.slow_disk),
             ("leader_known", "1 when a leader is known.", bool(consensus.leader_id)),
             ("quorum_contact_age_seconds", "Time since contact with a quorum.", consensus.quorum_contact_age_s),
             ("initialized", "1 when the cluster is initialized.", state.initialized),

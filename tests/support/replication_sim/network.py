@@ -33,6 +33,7 @@ class Network:
         self.clusters: dict[str, Cluster] = {}
         self.cut: set[frozenset[str]] = set()
         self.latency_s = 0.005
+        self.peer_latency_s = PEER_LATENCY_S
         self.silent = False
         self.on_message: Callable[[str], None] = lambda _name: None
 
@@ -142,7 +143,7 @@ class Endpoint:
                 peer._on_message(self.name, payload)
 
         peer._in_flight[self.name].append(receive)  # timers of the same instant fire in no fixed order
-        asyncio.get_running_loop().call_later(PEER_LATENCY_S, deliver, context=peer._context)
+        asyncio.get_running_loop().call_later(self._network.peer_latency_s, deliver, context=peer._context)
         return True
 
     def serve(self, name: str, handler: Handler) -> None:
