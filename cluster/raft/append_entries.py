@@ -37,7 +37,7 @@ def accept(journal: Journal, commit: int, message: Append) -> AppendResult:
     if previous is not None and previous.term != message.prev_term:
         return AppendResult(accepted=False, index=_conflict_hint(journal, commit, message.prev_index, previous.term))
     if previous is not None and previous.digest != message.prev_digest:
-        raise _diverged(message.prev_index)
+        raise _diverged(message.prev_index, commit)
     fresh = _count_existing(journal, commit, message.entries)
     new = message.entries[fresh:]
     if new:
@@ -70,10 +70,10 @@ def _count_existing(journal: Journal, commit: int, entries: tuple[Entry, ...]) -
             return offset
         if mine.term != entry.term:
             if entry.index <= commit:
-                raise _diverged(entry.index)
+                raise _diverged(entry.index, commit)
             return offset
         if mine.digest != entry.digest:
-            raise _diverged(entry.index)
+            raise _diverged(entry.index, commit)
     return len(entries)
 
 
@@ -89,7 +89,7 @@ def _check_chain(journal: Journal, new: tuple[Entry, ...]) -> None:
 def _conflict_hint(journal: Journal, commit: int, index: int, term: int) -> int:
     """Return the first index of the conflicting term, so that the leader skips the whole term in one step."""
     if index <= commit:
-        raise _diverged(index)
+        raise _diverged(index, commit)
     while index > commit + 1:
         before = journal.at(index - 1)
         if before is None or before.term != term:
@@ -98,13 +98,21 @@ def _conflict_hint(journal: Journal, commit: int, index: int, term: int) -> int:
     return index
 
 
-def _diverged(index: int) -> Diverged:
+def _diverged(index: int, commit: int = 0) -> Diverged:
     if index <= 1:
         return Diverged(
             "this node's log begins differently from the leader's: the nodes were configured with different"
             " initial_members. If this node never joined the cluster, set the same initial_members on all"
             " nodes, move this node's data directory aside and restart it. Otherwise remove it from the"
             " cluster and join it under a new node id"
+        )
+    if index <= commit:
+        return Diverged(
+            f"this node's log differs from the leader's at index {index}, and it has committed entries up to {commit}"
+            " that the leader lacks. This happens when a majority of the nodes returns from older disks or images:"
+            " they then serve outdated secrets and accept revoked tokens. Keep this node's data directory, which may"
+            " be the only copy of those writes, and do not rebuild it. Stop the other nodes, and see"
+            " docs/operations/quorum-recovery.md#a-majority-returned-from-older-disks"
         )
     return Diverged(
         f"this node's log differs from the leader's at index {index}, where both must match; {REBUILD_ADVICE}"

@@ -82,6 +82,19 @@ def test_a_different_digest_at_the_same_index_and_term_is_divergence() -> None:
     assert "rebuild" in error.message
 
 
+@pytest.mark.parametrize("sends_entry", [True, False])
+def test_node_with_commits_that_the_leader_lacks_names_older_disks(sends_entry: bool) -> None:
+    node = follower_with(4)
+    log = node.machine.log
+    node.append([], previous=log.entry(5), term=1, commit=5)
+    other = noop(log.entry(2), term=2)
+    entries, previous = ([other], log.entry(2)) if sends_entry else ([], other)
+    error = raises(lambda: node.append(entries, previous=previous, term=2))
+    assert isinstance(error, Diverged)
+    assert "up to 5 that the leader lacks" in error.message
+    assert "older disks" in error.message
+
+
 def test_initial_member_mismatch_is_detected_on_first_append() -> None:
     node = SingleMachine("abc")
     foreign = SingleMachine("abd", node_id="d").machine.log
