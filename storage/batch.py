@@ -109,6 +109,10 @@ class Batch(msgspec.Struct, frozen=True, array_like=True):
         return [key for change in changes for key in (*(put.key for put in change.puts), *change.deletes)] + own
 
 
+class TokenRevocation(Batch, frozen=True):
+    """A batch that revokes a token, which a fenced primary still commits. It is encoded as an ordinary batch."""
+
+
 class Record(msgspec.Struct, frozen=True, array_like=True):
     """A stored value and the log index of its last write."""
 

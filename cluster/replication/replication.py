@@ -46,7 +46,7 @@ from holdfast.cluster.replication.transitions import Transitions
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY, decode_config
 from holdfast.proto.errors import FailedPrecondition, NotLeader, Sealed, Unavailable, Uninitialized
-from holdfast.storage.batch import Batch, Precondition
+from holdfast.storage.batch import Batch, Precondition, TokenRevocation
 
 ANNOUNCED_EVERY_S = 2.0
 """How often a promoted cluster tries to contact its old primary."""
@@ -250,7 +250,8 @@ class Replication:
             self.check_whole()  # a rollback of the copy would undo the write here
         if self.state_tracker.secondary and KEYRING_KEY in batch.written:
             raise Unavailable("a secondary cannot rotate the data key: rotate it at the primary")
-        self.fence.check_writes()
+        if not isinstance(batch, TokenRevocation):
+            self.fence.check_writes()
 
     def check_retry(self, age_ms: int) -> None:
         """On the leader, raise FailedPrecondition for a retried request whose outcome is unknown after a failover.

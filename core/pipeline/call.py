@@ -167,6 +167,8 @@ class Evaluated(NamedTuple):
     """The request that a binary plugin runs after the commit."""
     is_repeatable: bool = False
     """Running the write again is as good as replaying its response, so none is recorded for a retry."""
+    passes_fence: bool = False
+    """The write revokes a token at a fenced primary."""
 
 
 class CallKind(enum.Enum):

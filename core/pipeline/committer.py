@@ -12,6 +12,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+import msgspec
+
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Consensus, Duplicate, Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.call import Call, CallKind, Evaluated, HandOver, Limits
@@ -32,7 +34,7 @@ from holdfast.proto.errors import (
     Unavailable,
 )
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Batch
+from holdfast.storage.batch import Batch, TokenRevocation
 from holdfast.storage.cache import RecordCache
 from holdfast.storage.inconsistency import (
     TornRead,
@@ -241,6 +243,8 @@ class Committer:
         if (key := self.queues.contended_key(call, batch)) is not None:
             return _Contended(key)
         fitted = batch if recorder is None else recorder.fit(batch)
+        if evaluated.passes_fence:
+            fitted = TokenRevocation(*msgspec.structs.astuple(fitted))
         proposal = Proposal(fitted, stable_at, lock_key, evaluated.needs_entry, evaluated.decided_s)
         proposing = self._propose(call, proposal)
         match await (self.logins.track(proposing) if _is_local_login(call) else proposing):

@@ -24,6 +24,7 @@ from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import run_handler, view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.failures import attribute_to_mount
+from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
@@ -261,6 +262,8 @@ class WritePath:
             return evaluated._replace(needs_entry=False)
         if primary is None and evaluated.response.auth and _is_plain_renewal(call, admitted):
             return evaluated._replace(is_repeatable=True)
+        if effective.route.mount is None and effective.route.endpoint in TOKEN_REVOCATIONS:
+            return pass_fence(evaluated, self._committer.check_fence)
         return evaluated
 
     async def _run(self, call: Call, admitted: Admitted) -> tuple[Admitted, Response]:
