@@ -258,6 +258,7 @@ proto: dev $(VENV)/protoc/.installed ## generate the stubs from proto/v1/*.proto
 
 reference: dev ## regenerate the reference of HTTP paths, commands, node.yaml, metrics and error codes in docs/reference/
 	@PYTHONPATH=tests $(BIN)/python -m reference.generate
+	@$(BIN)/python packaging/helm/generate.py
 
 lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (with Python 3.11)
 	@$(COMPILE) -o requirements/build.txt requirements/build.in

@@ -19,7 +19,7 @@ import signal
 import ssl
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -166,13 +166,27 @@ class StatefulSet:
 
         def runtime(container: dict[str, Any]) -> list[str]:
             isolation = [require("bwrap"), "--unshare-pid", "--as-pid-1", *self._mounts(container, volumes, folder)]
-            return [*enter, *outer, *isolation, *_environment(pod, container), *_user(pod, container)]
+            return [*enter, *outer, *isolation, *self._environment(pod, container), *_user(pod, container)]
 
         for container in pod.template["spec"].get("initContainers", ()):
             subprocess.run([*runtime(container), *container["command"]], check=True)
         pod.runtime = runtime(pod.container)
         with pod.log.open("wb") as log:
             pod.process = subprocess.Popen([*pod.runtime, *pod.container["command"]], stdout=log, stderr=log)
+
+    def _environment(self, pod: Pod, container: dict[str, Any]) -> list[str]:
+        def read_value(variable: dict[str, Any]) -> str:
+            match variable.get("valueFrom"):
+                case {"fieldRef": {"fieldPath": "metadata.name"}}:
+                    return pod.name
+                case {"configMapKeyRef": {"name": name, "key": key}}:
+                    return str(self.read("configmaps", name)["data"][key])
+            return str(variable["value"])
+
+        # gRPC's own resolver merges the lines of /etc/hosts that share a name, so a pod's name would lead to all pods.
+        values = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin", "GRPC_DNS_RESOLVER": "native"}
+        values |= expand_environment((one["name"], read_value(one)) for one in container.get("env", ()))
+        return ["--clearenv", *(word for item in values.items() for word in ("--setenv", *item))]
 
     def _publish_names(self, service: str) -> None:
         """Write the DNS records of the headless Service into the file that every pod has as /etc/hosts."""
@@ -217,12 +231,9 @@ class StatefulSet:
         """Create a volume with the layout, owner and modes that the kubelet gives it under `fsGroup`."""
         if "emptyDir" in volume:
             return _writable(folder, group)
-        if source := volume.get("secret"):
-            data = self.read("secrets", source["secretName"])["data"]
-            files = {key: base64.b64decode(value) for key, value in data.items()}
-        else:
-            source = volume["configMap"]
-            files = {key: value.encode() for key, value in self.read("configmaps", source["name"])["data"].items()}
+        source = volume["secret"]
+        data = self.read("secrets", source["secretName"])["data"]
+        files = {key: base64.b64decode(value) for key, value in data.items()}
         version = _writable(_writable(folder, group) / "..version", group)
         (folder / "..data").symlink_to(version.name)
         for key, content in files.items():
@@ -244,15 +255,12 @@ def _writable(folder: Path, group: int) -> Path:
     return folder
 
 
-def _environment(pod: Pod, container: dict[str, Any]) -> list[str]:
-    # gRPC's own resolver merges the lines of /etc/hosts that share a name, so one pod's name would lead to all pods.
-    values = {"PATH": f"{sys.prefix}/bin:/usr/bin:/bin", "GRPC_DNS_RESOLVER": "native"}
-    for variable in container.get("env", ()):
-        if "valueFrom" in variable:
-            assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-        text = variable.get("value", pod.name)
-        values[variable["name"]] = re.sub(r"\$\((\w+)\)", lambda match: values[match[1]], text)
-    return ["--clearenv", *(word for item in values.items() for word in ("--setenv", *item))]
+def expand_environment(variables: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Replace `$(NAME)` with an earlier variable and `$$` with `$`, as the kubelet does."""
+    values: dict[str, str] = {}
+    for name, text in variables:
+        values[name] = re.sub(r"\$\$|\$\((\w+)\)", lambda match: values[match[1]] if match[1] else "$", text)
+    return values
 
 
 def _user(pod: Pod, container: dict[str, Any]) -> list[str]:

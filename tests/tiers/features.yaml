@@ -115,7 +115,7 @@ clients:
 deployment:
   wheels: installation/test_installation.py::test_server_wheel_runs_node_and_client_only_install_connects
   demo cluster: e2e/test_readme.py
-  Helm chart: integration/packaging/test_helm_chart.py::test_install_upgrade_scale_and_lose_a_volume
+  Helm chart: integration/packaging/test_helm_chart.py::test_install_upgrade_and_lose_a_volume
   metrics: integration/gateways/test_public_metrics.py
   readiness: integration/server/test_readiness.py
   repair after a restore: integration/core/test_restore_repair_command.py

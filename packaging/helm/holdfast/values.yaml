@@ -1,5 +1,7 @@
 # See docs/operations/kubernetes.md.
 
+strict: false  # fail instead of warning if a value is unknown or cannot take effect
+
 image:
   repository: ""  # required: build packaging/Containerfile and push it to your registry
   tag: ""  # default: the chart's appVersion
@@ -10,13 +12,13 @@ fullnameOverride: ""  # the name of the StatefulSet and the Service, such as "va
 clusterDomain: cluster.local
 bindAddress: 0.0.0.0  # "[::]" in an IPv6 cluster
 
-replicas: 3  # remove a member from the Raft cluster before you lower this
+replicas: 3  # lower this by one at a time, and remove each stopped member from the Raft cluster
 
 ui: true  # serve the web UI at /ui/ on port 8200
 
 clusterSecret:
   # A Secret whose key "secret" holds at least 32 random characters. Pods need it to join and to authenticate each other.
-  # By default Helm generates it. Set this if the chart is rendered without cluster access, as Argo CD does.
+  # By default the chart generates it.
   existingSecret: ""
 
 tls:
@@ -32,17 +34,32 @@ autoUnseal:
   key: {}  # the provider's key, such as {key_id: alias/holdfast, region: eu-central-1}
   credentials: {}  # such as {token_file: /etc/holdfast/secrets/transit/token}; empty for workload identity
 
-# Further node.yaml settings, merged over those of the chart. Choose vault_mode (default false) before `operator init`.
+# The `initialize` section of node.yaml, with which a new cluster initializes and configures itself. Needs autoUnseal.
+initialize: {}
+
+# Further node.yaml settings, merged over those of the chart. Choose vault_mode (default false) before initialization.
 config: {}
 extraSecrets: []  # names of Secrets, each mounted at /etc/holdfast/secrets/NAME
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 extraInitContainers: []  # for example to copy plugins; each has the securityContext below unless it sets its own
+extraContainers: []  # sidecars, such as a log shipper; they get the securityContext in the same way
 
 storage:
   size: 10Gi
   storageClassName: ""  # default: the cluster's default class
+
+auditStorage:
+  enabled: false  # a volume named "audit" for each pod, with a file audit device; cannot change after installation
+  size: 10Gi
+  storageClassName: ""
+
+backups:  # scheduled snapshots; set target or existingClaim
+  target: ""  # s3://BUCKET/PREFIX; further settings go into config.snapshots
+  existingClaim: ""  # a ReadWriteMany PersistentVolumeClaim, mounted at /var/backups/holdfast
+  interval: 24h
+  keep: 14
 
 resources:
   requests: {cpu: 500m, memory: 1Gi}
@@ -70,6 +87,8 @@ nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 oneReplicaPerNode: true  # false allows several pods on one machine, for a trial
+affinity: {}  # added to the rule of oneReplicaPerNode
+topologySpreadConstraints: []  # default: spread over zones where possible
 
 serviceAccount:
   annotations: {}  # for workload identity, such as eks.amazonaws.com/role-arn
@@ -78,6 +97,28 @@ serviceAccount:
 service:
   type: ClusterIP
   annotations: {}
+  loadBalancerSourceRanges: []  # with the type LoadBalancer
+  externalTrafficPolicy: ""  # with the type LoadBalancer or NodePort; Local preserves the clients' addresses
+
+# Access from outside. Each of the four needs hosts, such as [vault.example.com].
+ingress:  # terminates TLS
+  enabled: false
+  hosts: []
+  className: ""
+  tlsSecret: ""  # the certificate for the hosts; default: the controller's own
+  annotations: {}
+httpRoute:  # Gateway API; terminates TLS
+  enabled: false
+  hosts: []
+  parentRefs: []  # such as [{name: public, namespace: gateways, sectionName: https}]
+  caConfigMap: ""  # a ConfigMap with the pods' CA as ca.crt; required unless tls.disableForClients is set
+tlsRoute:  # Gateway API; passes TLS through
+  enabled: false
+  hosts: []
+  parentRefs: []
+openshiftRoute:  # passes TLS through
+  enabled: false
+  hosts: []
 
 networkPolicy:
   enabled: true
@@ -90,4 +131,8 @@ networkPolicy:
 serviceMonitor:
   enabled: false  # needs the Prometheus Operator
   interval: 30s
+  labels: {}
+
+prometheusRule:
+  enabled: false  # the alert rules; they cover every Holdfast cluster that the Prometheus server scrapes
   labels: {}

@@ -46,6 +46,11 @@ def next_to_replace(pods: Sequence[Pod], *, all_available: bool) -> Pod | None:
 
     all_available: whether every pod has been ready for `minReadySeconds`, which the replacement of a ready pod needs.
     """
+    # Until an updated pod runs, and does as well as the outdated ones, the revision may be broken. It then gets no
+    # second pod, not even one that is down: that pod may only be restarting.
+    updated = [pod.health for pod in pods if not pod.outdated]
+    if updated and max(updated) < max(Health.RUNNING, *(pod.health for pod in pods)):
+        return None
     lowest = min((pod.health for pod in pods), default=Health.DOWN)
     if lowest is Health.READY and not all_available:
         return None

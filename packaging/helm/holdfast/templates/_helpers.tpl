@@ -34,60 +34,61 @@ labels:
 {{ $repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end -}}
 
-{{- define "holdfast.tlsSecret" -}}
-{{- $suffix := ternary "-tls" "-issued-tls" (empty .Values.tls.issuerRef) -}}
-{{ .Values.tls.existingSecret | default (print (include "holdfast.name" .) $suffix) }}
-{{- end -}}
-
-{{/* The names in the API certificate, as a JSON list. */}}
-{{- define "holdfast.dnsNames" -}}
-{{- $name := include "holdfast.name" . -}}
-{{- $service := printf "%s.%s" $name .Release.Namespace -}}
-{{- $names := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) -}}
-{{- concat $names (list (printf "*.%s" (include "holdfast.internalDomain" .))) .Values.tls.extraDnsNames | toJson -}}
-{{- end -}}
-
-{{/*
-node.yaml. retry_join names every pod, because the headless Service omits a pod without an address, and that pod may
-have a cluster. Only new pods need the list, so the pods' checksum ignores it and scaling restarts no pod.
-*/}}
-{{- define "holdfast.defaultConfig" -}}
-cluster_name: {{ include "holdfast.name" . | quote }}
-data_dir: /var/lib/holdfast/data
-{{- if not .Values.ui }}
-ui: false
+{{/* A list of the user's containers, with the default securityContext. Takes (list $ CONTAINERS). */}}
+{{- define "holdfast.containers" -}}
+{{- range last . }}
+- {{ set (deepCopy .) "securityContext" (.securityContext | default (first $).Values.securityContext) | toJson }}
 {{- end }}
-api:
-  bind: "{{ .Values.bindAddress }}:8200"
-  tls:
-    cert_file: /etc/holdfast/tls/tls.crt
-    key_file: /etc/holdfast/tls/tls.key
-    ca_file: /etc/holdfast/tls/ca.crt
-  {{- if .Values.tls.disableForClients }}
-  tls_disable: true
+{{- end -}}
+
+{{/* The settings that the pods of the nodes and of the Jobs share. */}}
+{{- define "holdfast.podSettings" -}}
+enableServiceLinks: false  # a Service named holdfast or vault would set HOLDFAST_* or VAULT_* variables
+securityContext: {{ toJson .Values.podSecurityContext }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ . }}
   {{- end }}
-cluster:
-  bind: "{{ .Values.bindAddress }}:8201"
-  secret_file: /etc/holdfast/cluster/secret
-  retry_join:
-    - "{{ include "holdfast.internalDomain" . }}:8201"
-    {{- range until (int .Values.replicas) }}
-    - "{{ include "holdfast.name" $ }}-{{ . }}.{{ include "holdfast.internalDomain" $ }}:8201"
-    {{- end }}
-metrics:
-  bind: "{{ .Values.bindAddress }}:8202"
-{{- with .Values.autoUnseal }}
-{{- if .type }}
-seal:
-  on_quorum_return: auto
-  providers:
-    {{ .type }}: {{ merge (dict "type" .type) .credentials | toJson }}
-  provider_keys:
-    {{ .type }}: {{ .key | toJson }}
-{{- end }}
 {{- end }}
 {{- end -}}
 
-{{- define "holdfast.config" -}}
-{{ mergeOverwrite (include "holdfast.defaultConfig" . | fromYaml) .Values.config | toYaml }}
+{{- define "holdfast.containerSettings" -}}
+image: {{ include "holdfast.image" . | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext: {{ toJson .Values.securityContext }}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end -}}
+
+{{- define "holdfast.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if .Values.oneReplicaPerNode -}}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $pods := dict "matchLabels" (include "holdfast.selector" . | fromYaml) -}}
+{{- $rule := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $pods -}}
+{{- $rules := $affinity.podAntiAffinity | default dict -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $rules $required (append (get $rules $required | default list) $rule)) -}}
+{{- end -}}
+{{ toJson $affinity }}
+{{- end -}}
+
+{{/* An item of volumeClaimTemplates. Takes (list NAME VALUES). */}}
+{{- define "holdfast.claim" -}}
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
+    name: {{ first . }}
+  spec:
+    accessModes: [ReadWriteOnce]
+    resources: {requests: {storage: {{ (last .).size }}}}
+    {{- with (last .).storageClassName }}
+    storageClassName: {{ . }}
+    {{- end }}
+{{- end -}}
+
+{{/* The Service for gRPC requests from a proxy. Without TLS, a proxy cannot negotiate HTTP/2, and has to be told. */}}
+{{- define "holdfast.grpcService" -}}
+{{ include "holdfast.name" . }}{{ if .Values.tls.disableForClients }}-grpc{{ end }}
 {{- end -}}

@@ -1,7 +1,12 @@
 {{- $name := include "holdfast.name" . -}}
 {{- $host := printf "$(HOLDFAST_NODE_ID).%s" (include "holdfast.internalDomain" .) -}}
-{{- $withoutReplicas := dict "Values" (set (deepCopy .Values) "replicas" 0) "Release" .Release -}}
 {{- $running := "/healthz?standbycode=200&drsecondarycode=200&uninitcode=200&sealedcode=200&noleadercode=200" -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- $hasAudit := eq (last .spec.volumeClaimTemplates).metadata.name "audit" -}}
+{{- if and ($.Values.auditStorage).enabled (not $hasAudit) -}}
+{{- fail "auditStorage.enabled cannot change in an upgrade, because a StatefulSet's claims are immutable. See \"Audit\" in docs/operations/kubernetes.md" -}}
+{{- end -}}
+{{- end -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -25,56 +30,45 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        checksum/config: {{ include "holdfast.config" $withoutReplicas | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+        {{- $annotations := dict "kubectl.kubernetes.io/default-container" "holdfast" }}
+        {{- mergeOverwrite $annotations (.Values.podAnnotations | default dict) | toYaml | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
-      enableServiceLinks: false  # a Service named holdfast or vault would set HOLDFAST_* or VAULT_* variables
+      {{- include "holdfast.podSettings" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 30 }}
-      securityContext: {{ toJson .Values.podSecurityContext }}
-      nodeSelector: {{ toJson .Values.nodeSelector }}
-      tolerations: {{ toJson .Values.tolerations }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
-      {{- if .Values.oneReplicaPerNode }}
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  {{- include "holdfast.selector" . | nindent 18 }}
-      {{- end }}
+      affinity: {{ include "holdfast.affinity" . }}
       topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               {{- include "holdfast.selector" . | nindent 14 }}
-      {{- with .Values.extraInitContainers }}
-      initContainers:
-        {{- range . }}
-        - {{ set (deepCopy .) "securityContext" (.securityContext | default $.Values.securityContext) | toJson }}
         {{- end }}
-      {{- end }}
+      initContainers:
+        # The configuration is part of the pod, so no upgrade or rollback can change or delete that of a running pod.
+        - name: holdfast-config
+          {{- include "holdfast.containerSettings" . | nindent 10 }}
+          command: [sh, -c, printenv NODE_YAML > /etc/holdfast/config/node.yaml]
+          resources: {{ toJson .Values.resources }}
+          env:
+            - name: RETRY_JOIN
+              valueFrom: {configMapKeyRef: {name: {{ $name }}-config, key: retry_join}}
+            {{- include "holdfast.configVariable" . | nindent 12 }}
+          volumeMounts:
+            - {name: config, mountPath: /etc/holdfast/config}
+        {{- include "holdfast.containers" (list . .Values.extraInitContainers) | nindent 8 }}
       containers:
         - name: holdfast
-          image: {{ include "holdfast.image" . | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "holdfast.containerSettings" . | nindent 10 }}
           command: [holdfastd, --config, /etc/holdfast/config/node.yaml]
-          securityContext: {{ toJson .Values.securityContext }}
           resources: {{ toJson .Values.resources }}
-          terminationMessagePolicy: FallbackToLogsOnError
           env:
             - name: HOLDFAST_NODE_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -117,37 +111,47 @@ spec:
             - {name: config, mountPath: /etc/holdfast/config, readOnly: true}
             - {name: cluster-secret, mountPath: /etc/holdfast/cluster, readOnly: true}
             - {name: tls, mountPath: /etc/holdfast/tls, readOnly: true}
+            {{- if (.Values.auditStorage).enabled }}
+            - {name: audit, mountPath: /var/log/holdfast}
+            {{- end }}
+            {{- if (.Values.backups).existingClaim }}
+            - {name: backups, mountPath: /var/backups/holdfast}
+            {{- end }}
             {{- range $index, $secret := .Values.extraSecrets }}
             - {name: secret-{{ $index }}, mountPath: /etc/holdfast/secrets/{{ $secret }}, readOnly: true}
             {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
+        {{- include "holdfast.containers" (list . .Values.extraContainers) | nindent 8 }}
       # Secret files belong to root and to fsGroup, so the node reads them as a member of the group: 288 is 0440.
       volumes:
         - name: tmp
           emptyDir: {medium: Memory, sizeLimit: 64Mi}
         - name: config
-          configMap: {name: {{ $name }}-config}
+          emptyDir: {}
         - name: cluster-secret
-          secret: {secretName: {{ .Values.clusterSecret.existingSecret | default (print $name "-cluster") }}, defaultMode: 288}
+          secret:
+            secretName: {{ .Values.clusterSecret.existingSecret | default (print $name "-cluster") }}
+            defaultMode: 288
+            {{- if not .Values.clusterSecret.existingSecret }}
+            items: [{key: secret, path: secret}]  # the pod waits until the key exists
+            {{- end }}
         - name: tls
           secret: {secretName: {{ include "holdfast.tlsSecret" . }}, defaultMode: 288}
         {{- range $index, $secret := .Values.extraSecrets }}
         - name: secret-{{ $index }}
           secret: {secretName: {{ $secret }}, defaultMode: 288}
         {{- end }}
+        {{- with (.Values.backups).existingClaim }}
+        - name: backups
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
-    - apiVersion: v1
-      kind: PersistentVolumeClaim
-      metadata:
-        name: data
-      spec:
-        accessModes: [ReadWriteOnce]
-        resources: {requests: {storage: {{ .Values.storage.size }}}}
-        {{- with .Values.storage.storageClassName }}
-        storageClassName: {{ . }}
-        {{- end }}
+    {{- include "holdfast.claim" (list "data" .Values.storage) | nindent 4 }}
+    {{- if (.Values.auditStorage).enabled }}
+    {{- include "holdfast.claim" (list "audit" .Values.auditStorage) | nindent 4 }}
+    {{- end }}
