@@ -11,6 +11,7 @@ from typing import BinaryIO
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.system.files import create_private, sync_directory
+from holdfast.proto import unseal_keys
 from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
 
@@ -29,15 +30,27 @@ class SnapshotInfo:
 
 def inspect(path: Path) -> SnapshotInfo:
     """Verify every byte of a snapshot file. Raises LocalError if it is unreadable, not a snapshot, or damaged."""
+    with _reading(path) as reader:
+        reader.verify()
+    return SnapshotInfo(reader.metadata, reader.size, reader.digest.hex())
+
+
+def read_unseal_keys(path: Path) -> unseal_keys.EncryptedUnsealKeys:
+    """Verify a snapshot file, and return its encrypted unseal keys. Raises LocalError, or NotFound if it has none."""
+    with _reading(path) as reader:
+        records = [value for key, value in reader.records() if key == unseal_keys.RECORD_KEY]
+    return unseal_keys.decode(records[0] if records else None, reader.metadata.key_set)
+
+
+@contextlib.contextmanager
+def _reading(path: Path) -> Iterator[SnapshotReader]:
     try:
         with path.open("rb") as file:
-            reader = SnapshotReader(extract(file))
-            reader.verify()
+            yield SnapshotReader(extract(file))
     except SnapshotDamaged as problem:
         raise LocalError(f"{path}: {problem.message}", field="file") from None
     except OSError as problem:
         raise LocalError(f"cannot read {path}: {problem.strerror}.", field="file") from None
-    return SnapshotInfo(reader.metadata, reader.size, reader.digest.hex())
 
 
 class NewFile:

@@ -94,6 +94,8 @@ class Guards:
     """Replaces the stored policies."""
     role: Callable[[], ClusterRole] = field(default=lambda: NO_REPLICATION)
     """Returns the current replication role. Clear the caches when it starts or stops serving requests."""
+    check_initialized: Callable[[], None] = field(default=lambda: None)
+    """Raises Unavailable until the cluster has finished initializing itself."""
     check_disk_space: Callable[[], None] = field(default=lambda: None)
     """Raises NoSpace when secrets engines must not store more data."""
     check_fence: Callable[[], None] = field(default=lambda: None)

@@ -231,24 +231,28 @@ class Core:
         effect, unless the error is OutcomeUnknown. In that case it may have taken effect or may still do so, and a
         retry with the same request id is applied at most once.
         """
-        return self._serve(request, CallKind.CLIENT)
+        return self._serve(request, CallKind.CLIENT, self.check_serving)
 
     def handle_for_worker(self, request: Request) -> Coroutine[Any, Any, Response]:
         """Serve, like `handle`, a request that a worker process has counted against the rate limits and handed over."""
-        return self._serve(request, CallKind.HANDED_OVER)
+        return self._serve(request, CallKind.HANDED_OVER, self.check_serving)
 
-    async def _serve(self, request: Request, kind: CallKind) -> Response:
+    def handle_declared(self, request: Request) -> Coroutine[Any, Any, Response]:
+        """Serve, like `handle`, a request of self-initialization, during which clients are rejected."""
+        return self._serve(request, CallKind.CLIENT, self._check_role)
+
+    async def _serve(self, request: Request, kind: CallKind, check_serving: Callable[[], None]) -> Response:
         if (action := self._router.action(request)) is not None:
             return await self._actions.handle(request, action)
         if request.data and is_expensive_value(request.data):
             request = await self._intake.prepare(request)
-        self.check_serving()
+        check_serving()
         tenant = None
         self._in_flight += 1
         try:
             if self._in_flight > self._settings.limits.unshared_max:
                 tenant, request = await self._slots.acquire(request)
-                self.check_serving()
+                check_serving()
             if self._router.may_read(request):
                 try:
                     (response,) = await self._reads.serve((request,), kind)
@@ -433,6 +437,10 @@ class Core:
 
     def check_serving(self) -> None:
         """Raise Unavailable while this cluster serves no requests, as on a disaster recovery secondary."""
+        self._guards.check_initialized()
+        self._check_role()
+
+    def _check_role(self) -> None:
         if (check := self._guards.role().check_serving) is not None:
             check()
 

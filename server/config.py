@@ -23,6 +23,7 @@ from holdfast.core.plugin.helpers.sizes import size
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.http.settings import ListenerSettings
+from holdfast.server.initialization.settings import InitializeSettings
 from holdfast.server.snapshots.snapshot_config import SnapshotSettings
 
 if TYPE_CHECKING:
@@ -215,6 +216,11 @@ class SealSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         return seconds(self.quorum_loss_grace)
 
     @property
+    def is_declared(self) -> bool:
+        """Whether these settings alone set up auto-unseal, as Vault's `seal` block does."""
+        return self.on_quorum_return == "auto" and bool(self.provider_keys)
+
+    @property
     def shares_with_peers(self) -> bool:
         """Whether the node sends the root key to members that request it."""
         return self.on_quorum_return == "peers" if self.share_with_peers is None else self.share_with_peers
@@ -321,6 +327,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     shutdown_delay: str | int | float = 0  # see `Node.stop`
     disk_reserve: str | int = "auto"  # a size, or auto; see server/disk.py
     snapshots: SnapshotSettings | None = None
+    initialize: InitializeSettings | None = None
     log: LogConfig = LogConfig()
     audit: AuditSettings = AuditSettings()
     chaos: ChaosSettings = ChaosSettings()

@@ -60,6 +60,7 @@ from holdfast.server.config import (
     parse_address,
     shutdown_delay_s,
 )
+from holdfast.server.initialization import settings as initialize_settings
 from holdfast.server.risks import node_risks
 from holdfast.server.snapshots import snapshot_config
 from holdfast.server.vault_config.reader import Note, Severity
@@ -384,6 +385,17 @@ def _plugin_problems(config: NodeConfig) -> list[tuple[str, str]]:
     return problems
 
 
+def _initialize_problems(config: NodeConfig) -> list[tuple[str, str]]:
+    if config.initialize is None:
+        return []
+    problems = list(initialize_settings.find_problems(config.initialize))
+    if not config.seal.is_declared:
+        problems.append(("initialize", "needs auto-unseal: set seal.provider_keys and seal.on_quorum_return: auto"))
+    if not (config.cluster.retry_join or config.cluster.initial_members):
+        problems.append(("initialize", "needs the cluster's nodes in cluster.retry_join or cluster.initial_members"))
+    return problems
+
+
 def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     """Return (field, problem) for every validation failure."""
     problems: list[tuple[str, str]] = []
@@ -401,6 +413,7 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         problems.append(("cluster.secret_file", "cannot be combined with cluster.tls; remove one of the two"))
     problems += _seal_problems(config.seal)
     problems += _plugin_problems(config)
+    problems += _initialize_problems(config)
     problems += snapshot_config.problems(config.snapshots)
     if config.hsm is not None:
         problems += [(f"hsm.{field}", text) for field, text in provider_credentials.problems(config.hsm)]

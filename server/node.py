@@ -103,6 +103,9 @@ from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_submissions
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
+from holdfast.server.initialization.progress import InitializationGate
+from holdfast.server.initialization.service import SelfInitialization
+from holdfast.server.initialization.survey import Survey
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
 from holdfast.server.limits import TRANSFER_TIMEOUT_S
@@ -205,6 +208,7 @@ class Node:
         self._guard_keys()
         self._prepare_snapshots()
         self._make_leader_loops()
+        self._plan_initialization()
         self._watch_members()
         self._compare_settings()
         self._serve_requests()
@@ -282,6 +286,7 @@ class Node:
         )
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
+        self._initialization_gate = InitializationGate(self._raft, self._seal)
         self._write_queues = RecordQueues(core_settings(config).limits)
         self._requirements = MemberRequirements(
             StoredRequirements(self._plugins),
@@ -417,8 +422,9 @@ class Node:
         )
         self._schedule: SnapshotSchedule | None = None
         self._backup_target: BackupTargetMonitor | None = None
+        self._snapshot_target = None
         if config.snapshots is not None:
-            target = target_of(config.snapshots)
+            self._snapshot_target = target = target_of(config.snapshots)
             self._backup_target = BackupTargetMonitor(target, lambda: not (self.sealed or self._replication.in_drill()))
             self._schedule = SnapshotSchedule(
                 config.snapshots,
@@ -430,6 +436,7 @@ class Node:
                 metrics=self._metrics,
                 check_disk_space=self._disk.check_here,
                 in_drill=self._replication.in_drill,
+                is_initializing=self._initialization_gate.is_pending,
                 copy_id=lambda: copy_id(self._raft.state, self._raft.lineage),
                 runtime=runtime,
             )
@@ -477,6 +484,27 @@ class Node:
         if self._config.cluster.retry_join:
             self._loops.append(loop("join", self._automatic_join.step))
 
+    def _plan_initialization(self) -> None:
+        """Create the loop by which a new cluster initializes itself."""
+        join = self._automatic_join
+        self._initialization = SelfInitialization(
+            settings=self._config.initialize,
+            consensus=self._consensus,
+            seal=self._seal,
+            barrier=self._barrier,
+            gate=self._initialization_gate,
+            survey=Survey(
+                self._config, raft=self._raft, network=self._network, join=join, target=self._snapshot_target
+            ),
+            join=join,
+            enrolment=self._sealing.enrolment,
+            bootstrap=self._bootstrap,
+            handle=lambda request: self._core.handle_declared(request),  # built later
+            event=self._auditing.event,
+            runtime=self._runtime,
+        )
+        self._loops.append(self._leader_loop("initialization", self._initialization.step, rest=asyncio.sleep))
+
     def _serve_requests(self) -> None:
         """Create the request pipeline and the watches."""
         config, runtime = self._config, self._runtime
@@ -492,6 +520,7 @@ class Node:
             lease_quotas=lease_quotas(self._consensus, self._barrier, self._metrics, runtime),
             network=network_guard(self._metrics, self._auditing.event, runtime),
             role=lambda: self._replication.role,
+            check_initialized=self._initialization_gate.check,
             check_disk_space=self._disk.check,
             check_fence=self._replication.fence.check_writes,
             check_side_effects=self._replication.fence.check_side_effects,
@@ -641,6 +670,8 @@ class Node:
                 import_state=self._import_status.get_state,
                 in_drill=self._replication.in_drill,
                 found_cluster=self._automatic_join.found_cluster,
+                wrap_new_key=self._sealing.enrolment.wrap_new_key if self._config.seal.is_declared else None,
+                initialization_advice=self._initialization.advise,
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
                 failed_checks=self._failed_checks,

@@ -105,9 +105,9 @@ class Sealing:
             consensus, seal, runtime=runtime, on_rotation=lambda term, why: event("keyring_rotated", term=term, why=why)
         )
         self._keys = LeaderLoop("keys", keys.step, runtime=runtime, on_failure=metrics.leader_work_failed)
-        enrolment = ProviderEnrolment(settings, consensus, self.wraps)
+        self.enrolment = ProviderEnrolment(settings, consensus, self.wraps)
         self._enrolment = LeaderLoop(
-            "unseal providers", enrolment.step, runtime=runtime, on_failure=metrics.leader_work_failed
+            "unseal providers", self.enrolment.step, runtime=runtime, on_failure=metrics.leader_work_failed
         )
         metrics.add_collector(KeyCollector(keys))
         metrics.add_collector(SealProviderCollector(lambda: self.providers.statuses))

@@ -10,7 +10,7 @@ that another initialization won.
 
 If an attempt that timed out or was cancelled did commit the keys, `status` reports that in `last_seal_reason` on the
 node that generated them (until it restarts), and so does the AlreadyInitialized error of the next attempt. The remedy
-is to move the data directories aside. No data can have been stored, because the cluster was never unsealed.
+is to move the data directories aside. No data can have been stored, because nobody has a token.
 
 A response that is lost on the network after `initialize` returns cannot be distinguished from one that arrived.
 """
@@ -24,7 +24,7 @@ from typing import Generic, TypeVar
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.seal import reliable_commit, shamir
-from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, encode_config
+from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, SealConfig, encode_config
 from holdfast.cluster.seal.share_set import make_share_set
 from holdfast.cluster.seal.shares import Shares
 from holdfast.proto.errors import (
@@ -77,6 +77,8 @@ class Initialization(Generic[T]):
     seal_record: bytes
     shares: Shares
     bootstrapped: T
+    config: SealConfig
+    root_key: bytes
 
     def __repr__(self) -> str:
         return f"<Initialization {self.shares!r}>"
@@ -118,6 +120,8 @@ async def prepare(
         seal_record=record,
         shares=share_set,
         bootstrapped=bootstrapped,
+        config=config,
+        root_key=root_key,
     )
 
 

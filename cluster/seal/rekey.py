@@ -40,7 +40,9 @@ from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.share_set import make_share_set
 from holdfast.cluster.seal.shares import Shares
+from holdfast.proto import unseal_keys
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, OutcomeUnknown, Unavailable
+from holdfast.storage.batch import Batch, Put
 from holdfast.storage.decoding import encode_after_format
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import KEY_BYTES
@@ -284,6 +286,7 @@ class Rekey:
         async with self._lock:
             view = await self._store.open()
             view.transaction.delete(BACKUP_PATH)
+            view.transaction.delete_in_clear(unseal_keys.RECORD_KEY)
             await self._commit(view)
 
     async def restart_verification(self) -> RekeyStatus:
@@ -337,6 +340,7 @@ class Rekey:
             fingerprints = recipients.fingerprints()
             backup = ShareBackup(nonce=record.nonce, set_id=config.set_id.hex(), fingerprints=fingerprints, texts=texts)
         for _ in range(_ATTEMPTS_MAX):
+            public = Batch()
             if pending_nonce:
                 changed = msgspec.structs.replace(
                     record,
@@ -347,14 +351,16 @@ class Rekey:
                 )
                 self._store.put(view, changed)
             else:
-                self._finish(view, backup)
+                public = await self._finish(view, backup)
             wait_s = None if deadline is None else deadline - asyncio.get_running_loop().time()
             if wait_s is not None and wait_s <= 0:
                 raise Unavailable(
                     "the request's deadline is too close: no shares were generated; submit the shares again"
                 )
             try:
-                done = await self._store.commit(view, seal=None if pending_nonce else config, wait_s=wait_s)
+                done = await self._store.commit(
+                    view, seal=None if pending_nonce else config, more=public, wait_s=wait_s
+                )
             except OutcomeUnknown:
                 return _new_shares(record, share_set, texts, "unknown", pending_nonce)
             if done:
@@ -372,8 +378,9 @@ class Rekey:
             raise Corruption("the new key shares unlock a different root key than this node holds: cancel the rekey")
         record, seen = view.record, view.seal_revision
         for _ in range(_ATTEMPTS_MAX):
-            self._finish(view, _active_record(view).pending_backup)
-            more = None if rotation is None else await rotation.prepare(root_key)
+            public = await self._finish(view, _active_record(view).pending_backup)
+            more = Batch() if rotation is None else await rotation.prepare(root_key)
+            more = msgspec.structs.replace(more, puts=more.puts + public.puts)
             if await self._store.commit(view, seal=pending, more=more):
                 return RekeyStatus(
                     set_id=pending.set_id.hex(),
@@ -387,11 +394,24 @@ class Rekey:
                 break
         raise Conflict("the rekey was changed concurrently: check its status")
 
-    def _finish(self, view: CeremonyView[RekeyRecord], backup: ShareBackup | None) -> None:
-        """End the rekey in the transaction that activates its shares."""
+    async def _finish(self, view: CeremonyView[RekeyRecord], backup: ShareBackup | None) -> Batch:
+        """End the rekey in the transaction that activates its shares.
+
+        Return the write that replaces a self-initialized cluster's stored unseal keys, for the same commit.
+        """
         self._store.delete(view)
-        if backup is not None:
-            view.transaction.put(BACKUP_PATH, encode_after_format(backup))
+        if backup is None:
+            return Batch()
+        view.transaction.put(BACKUP_PATH, encode_after_format(backup))
+        if await view.transaction.get_in_clear(unseal_keys.RECORD_KEY) is None:
+            return Batch()
+        keys = unseal_keys.EncryptedUnsealKeys(
+            set_id=backup.set_id,
+            threshold=_active_record(view).threshold,
+            fingerprints=backup.fingerprints,
+            keys=backup.texts,
+        )
+        return Batch(puts=(Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys)),))
 
     def _rotation(self) -> RootRotation:
         if self._root_rotation is None:

@@ -13,15 +13,19 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TypeVar
 
+import msgspec
+
 from holdfast.cluster.raft.consensus import Consensus, Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal import initialize, reliable_commit, retained_keyrings, shares
+from holdfast.cluster.seal.initialize import Initialization
 from holdfast.cluster.seal.keys import OpenKeys
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, SealConfig, decode_config
 from holdfast.cluster.seal.retained_keyrings import MARKER_KEY, RetainedKeyrings
 from holdfast.cluster.seal.shares import Shares
 from holdfast.cluster.seal.state import SealEvent, SealState, SealStatus, advance
 from holdfast.cluster.seal.unseal import UnsealProgress
+from holdfast.proto import unseal_keys
 from holdfast.proto.errors import (
     AlreadyInitialized,
     Corruption,
@@ -33,7 +37,7 @@ from holdfast.proto.errors import (
     Uninitialized,
 )
 from holdfast.storage.barrier import Barrier
-from holdfast.storage.batch import Record
+from holdfast.storage.batch import Put, Record
 from holdfast.storage.key_wrapping import link_header, public_key
 from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.transaction import Transaction
@@ -164,14 +168,16 @@ class SealManager:
         threshold: int,
         bootstrap: Callable[[Transaction], Awaitable[T]],
         encrypt: Callable[[Sequence[str]], tuple[str, ...]] = tuple,
+        auto_unseal: Callable[[Initialization[T]], Awaitable[Sequence[Put]]] | None = None,
     ) -> tuple[Shares, T]:
         """Generate the cluster's keys. Return the only copy of the shares and the result of `bootstrap`.
 
         shares, threshold: 0 selects the defaults, 5 and 3.
         bootstrap: adds the initial records to the same batch, before anything is committed.
         encrypt: encrypts the shares to their holders, also before anything is committed.
+        auto_unseal: returns the providers' records for the same batch. Without it, the node remains sealed.
 
-        The node remains sealed. Raises InvalidArgument; AlreadyInitialized; NotLeader, NoLeader or Overloaded if
+        Raises InvalidArgument; AlreadyInitialized; NotLeader, NoLeader or Overloaded if
         nothing was changed; or OutcomeUnknown, in which case the shares are lost (see the message). A request that is
         cancelled during the commit also loses its shares; `status` reports this if the keys were committed.
         """
@@ -188,13 +194,16 @@ class SealManager:
                 random_bytes=self._runtime.random_bytes,
             )
             delivered = dataclasses.replace(prepared.shares, texts=encrypt(prepared.shares.texts))
+            records = () if auto_unseal is None else await auto_unseal(prepared)
+            batch = msgspec.structs.replace(prepared.batch, puts=(*prepared.batch.puts, *records))
             try:
-                await initialize.commit(
-                    self._consensus, prepared.batch, prepared.seal_record, wait_s=self._outcome_wait_s
-                )
+                await initialize.commit(self._consensus, batch, prepared.seal_record, wait_s=self._outcome_wait_s)
                 await self.refresh()
+                if auto_unseal is not None:
+                    await self.unseal_with_root_key(prepared.root_key)
             except (OutcomeUnknown, Fatal, asyncio.CancelledError):
-                self._undelivered.append(prepared.shares.set_id)
+                if all(put.key != unseal_keys.RECORD_KEY for put in records):
+                    self._undelivered.append(prepared.shares.set_id)
                 raise
             except AlreadyInitialized:
                 await self.refresh()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from fnmatch import fnmatchcase
 from pathlib import Path
 
@@ -103,6 +103,10 @@ class AutomaticJoin:
         self._founding = False
         self.problem = ""
         """Why the last attempt to join failed; empty if there was no attempt or it succeeded."""
+        self.cluster_exists = False
+        """Whether that attempt reached a node that has a cluster."""
+        self.applicants: set[str] = set()
+        """The nodes that asked to join this node while it was alone."""
         network.serve_joining(CALL, self._serve)
 
     # The joining node
@@ -113,6 +117,7 @@ class AutomaticJoin:
             if self._raft.status().peers:
                 return IDLE_S
             reply = await self._ask_all()
+        self.cluster_exists = reply.cluster_exists
         if reply.problem != self.problem:
             self.problem = reply.problem
             if reply.problem:
@@ -162,8 +167,7 @@ class AutomaticJoin:
     async def _ask_all(self) -> JoinReply:
         """Ask the nodes at all configured addresses, and then the leader if only followers responded."""
         cluster = self._config.cluster
-        resolved = await asyncio.gather(*(_resolve(one) for one in cluster.retry_join if one != cluster.advertise))
-        addresses = dict.fromkeys(address for group in resolved for address in group)
+        addresses = await resolve_all(one for one in cluster.retry_join if one != cluster.advertise)
         replies = await asyncio.gather(*map(self._ask, addresses))
         members = [reply for reply in replies if reply.cluster_exists]
         if not members:
@@ -176,6 +180,8 @@ class AutomaticJoin:
 
     def _explain_waiting(self, replies: list[JoinReply]) -> str:
         advice = "no node in cluster.retry_join has a cluster yet; run `holdfast operator init` on one node"
+        if self._config.initialize is not None:
+            advice = "no node in cluster.retry_join has a cluster yet"
         if any(reply.unanswered for reply in replies):
             advice = "not every node in cluster.retry_join answers, and the others have no cluster; start all nodes"
         if any(reply.untrusted for reply in replies):
@@ -217,6 +223,8 @@ class AutomaticJoin:
 
     async def _serve(self, node_id: str, payload: bytes) -> bytes:
         status = self._raft.status()
+        if len(status.peers) <= 1:
+            self.applicants.add(node_id)
         leader = next((peer.member for peer in status.peers if peer.leader), None)
         if node_id == self._config.node_id and not status.peers:
             reply = JoinReply(cluster_exists=False)  # `cluster.retry_join` includes this node
@@ -272,6 +280,12 @@ class AutomaticJoin:
             api_address=request.api_address,
             voter=True,
         )
+
+
+async def resolve_all(addresses: Iterable[str]) -> list[str]:
+    """Return the distinct results of `_resolve`."""
+    resolved = await asyncio.gather(*map(_resolve, addresses))
+    return list(dict.fromkeys(address for group in resolved for address in group))
 
 
 async def _resolve(address: str) -> list[str]:

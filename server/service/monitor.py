@@ -145,6 +145,10 @@ class ServiceMonitor:
 
     def _check_role(self) -> Reason | None:
         try:
+            self._guards.check_initialized()
+        except Unavailable:
+            return Reason.INITIALIZING
+        try:
             if (check := self._guards.role().check_serving) is not None:
                 check()
         except Unavailable:

@@ -20,6 +20,7 @@ class Reason(enum.StrEnum):
     IMPORTING = "importing"
 
     STARTING = "starting"
+    INITIALIZING = "initializing"
     SYNCING = "syncing"
     CATCHING_UP = "catching_up"
     AUDIT_FAILED = "audit_failed"
@@ -55,6 +56,9 @@ EXPLANATIONS: dict[str, Explanation] = {
         f"use the primary, or {_SEE_REPLICATION}",
     ),
     Reason.STARTING: Explanation("was just unsealed, and is checking that it can serve", "wait a few seconds"),
+    Reason.INITIALIZING: Explanation(
+        "serves no clients until its cluster has initialized itself", "see docs/operations/self-initialization.md"
+    ),
     Reason.SYNCING: Explanation(
         "serves no requests while its cluster copies the primary's data", f"wait, or {_SEE_REPLICATION}"
     ),

@@ -25,6 +25,9 @@ from holdfast.storage.folder import sync_folder
 
 _NAME = re.compile(r"holdfast-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-([0-9]{1,20})(?:-([0-9a-f]{8}))?" + re.escape(SUFFIX))
 _TIME = "%Y%m%dT%H%M%SZ"
+ANY_CLUSTER = "*"
+"""In place of a cluster id, selects the snapshots of all clusters."""
+
 READ_BYTES = 1024 * 1024
 UNFINISHED_S = 24 * 3600.0
 """The age in seconds at which a partial file counts as abandoned."""
@@ -81,7 +84,7 @@ def name_of(metadata: SnapshotMetadata, copy_id: str = "") -> str:
 def read_name(name: str, size: int, cluster_id: str) -> Stored | None:
     """Parse a file name. Return None if it is not a snapshot of this cluster."""
     match = _NAME.fullmatch(name)
-    if match is None or match[1] != cluster_id[:8]:
+    if match is None or cluster_id[:8] not in (match[1], ANY_CLUSTER):
         return None
     try:
         created = datetime.strptime(match[2], _TIME).replace(tzinfo=UTC)

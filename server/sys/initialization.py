@@ -5,18 +5,20 @@ The response contains key shares and the root token. Never log or quote it.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
-from holdfast.cluster.seal.initialize import split_counts
+from holdfast.cluster.seal.initialize import Initialization, split_counts
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.plugin import Integer, Response, Text, Texts
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.sys.key_answers import encode_shares, encode_token
+from holdfast.storage.batch import Put
 from holdfast.storage.transaction import Transaction
 
 INIT_FIELDS = {
@@ -35,13 +37,26 @@ INIT_FIELDS = {
     "recovery_pgp_keys": Texts("Replaces `pgp_keys` for recovery keys.", distinct=False, value_format=Format.MULTILINE),
 }
 
-_RECOVERY_WARNING = "the recovery keys are the cluster's only key shares: unseal it with them now, and keep them"
+_RECOVERY_WARNING = "the recovery keys are the cluster's only key shares: keep them, because they unseal it"
+
+_PROVIDER_WARNING = (
+    "auto-unseal does not work yet, because a seal provider failed or was slow. The leader keeps trying to add it, and"
+    " logs the cause; until then, unseal the other nodes with the key shares"
+)
+
+WrapNewKey = Callable[[Initialization[str]], Awaitable[Put]]
 
 
 async def initialize_cluster(
-    seal: SealManager, bootstrap: Callable[[Transaction], Awaitable[str]], ctx: ActionContext
+    seal: SealManager,
+    bootstrap: Callable[[Transaction], Awaitable[str]],
+    wrap_new_key: WrapNewKey | None,
+    ctx: ActionContext,
 ) -> Response:
-    """Initialize the cluster. Everything is encrypted before the commit, so an unusable key changes nothing."""
+    """Initialize the cluster. Everything is encrypted before the commit, so an unusable key changes nothing.
+
+    wrap_new_key: given if the configuration declares a seal. The cluster is then left unsealed.
+    """
     data, vault_api = ctx.data, ctx.request.lenient
     recovery = bool(data["recovery_shares"] or data["recovery_threshold"] or data["recovery_pgp_keys"])
     if recovery and data["pgp_keys"]:
@@ -54,6 +69,15 @@ async def initialize_cluster(
     shares, threshold = split_counts(data[f"{kind}_shares"] or len(data[keys_field]), data[f"{kind}_threshold"])
 
     vault_mode = False
+    warnings = [_RECOVERY_WARNING] if recovery else []
+
+    async def wrap_in_time(wrap: WrapNewKey, new: Initialization[str]) -> Sequence[Put]:
+        try:
+            async with asyncio.timeout(ctx.request.timeout_s / 2):  # a late response would lose the shares
+                return [await wrap(new)]
+        except (FailedPrecondition, InvalidArgument, TimeoutError):
+            warnings.append(_PROVIDER_WARNING)
+            return []
 
     async def create_root_token(transaction: Transaction) -> str:
         nonlocal vault_mode
@@ -66,6 +90,7 @@ async def initialize_cluster(
         threshold=threshold,
         bootstrap=create_root_token,
         encrypt=partial(_encrypt, keys_field, data[keys_field]),
+        auto_unseal=None if wrap_new_key is None else partial(wrap_in_time, wrap_new_key),
     )
     fields = encode_shares(created.texts, vault_api=vault_api, vault_mode=vault_mode)
     if recovery:
@@ -73,7 +98,7 @@ async def initialize_cluster(
     mode = {} if vault_api else {"vault_mode": vault_mode}
     return Response(
         data={**fields, **mode, "root_token": encode_token(root_token, vault_api=vault_api)},
-        warnings=(_RECOVERY_WARNING,) if recovery else (),
+        warnings=tuple(warnings),
     )
 
 

@@ -18,6 +18,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_sender import UnsealResult as MemberResult
 from holdfast.cluster.seal.providers.contract import Health
 from holdfast.cluster.seal.providers.health import ProviderStatus
+from holdfast.cluster.seal.records import SEAL_KEY, decode_config
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.cluster.snapshot.copies import KEYS_RESTORED
@@ -27,13 +28,14 @@ from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.gateways.common.health import HealthReport, HealthState
+from holdfast.proto import unseal_keys
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
 from holdfast.server.service.checks import FailedCheck, describe_failures
 from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
-from holdfast.server.sys.initialization import INIT_FIELDS, initialize_cluster
+from holdfast.server.sys.initialization import INIT_FIELDS, WrapNewKey, initialize_cluster
 from holdfast.server.sys.providers import provider_health
 from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
@@ -55,6 +57,7 @@ def next_step(
     unhealthy: Sequence[tuple[str, str]] = (),
     join_problem: str = "",
     foreign_peers: Sequence[str] = (),
+    initialization: str = "",
 ) -> str:
     """Return the most urgent advice for the operator, or an empty string if no action is needed.
 
@@ -63,6 +66,7 @@ def next_step(
     unhealthy: (name, health) of each auto-unseal provider whose last check failed.
     join_problem: why the last attempt of `cluster.retry_join` failed.
     foreign_peers: the peers that have another history.
+    initialization: the state of an unfinished self-initialization.
     """
     if foreign_peers:
         return f"{describe_foreign_peers(foreign_peers)}."
@@ -71,6 +75,8 @@ def next_step(
             "This node was removed from the cluster. Stop it and move its data directory aside; the machine can"
             " join again under a node id that was never used."
         )
+    if initialization:
+        return initialization
     if part == "joining" and join_problem:
         return f"This node is waiting to join a cluster: {join_problem}."
     if part == "joining":
@@ -157,6 +163,8 @@ class SealPaths:
     import_state: returns the cluster's import state; "" while it cannot be read.
     in_drill: returns whether the cluster is in a drill.
     found_cluster: called before initializing a node that has no cluster.
+    wrap_new_key: see `initialize_cluster`.
+    initialization_advice: returns the state of an unfinished self-initialization; may be empty.
     join_problem: returns why the node has not joined a cluster automatically; may be empty.
     seconds_until_seal: returns how long the node stays unsealed without further quorum contact; None for no limit.
     """
@@ -178,6 +186,8 @@ class SealPaths:
         import_state: Callable[[], str] = lambda: "",
         in_drill: Callable[[], bool] = lambda: False,
         found_cluster: Callable[[], Awaitable[None]] | None = None,
+        wrap_new_key: WrapNewKey | None = None,
+        initialization_advice: Callable[[], str] = str,
         join_problem: Callable[[], str] = str,
         seconds_until_seal: Callable[[], float | None] = lambda: None,
         failed_checks: Callable[[], Sequence[FailedCheck]] = tuple,
@@ -197,6 +207,8 @@ class SealPaths:
         self._import_state = import_state
         self._in_drill = in_drill
         self._found_cluster = found_cluster
+        self._wrap_new_key = wrap_new_key
+        self._initialization_advice = initialization_advice
         self._join_problem = join_problem
         self._seconds_until_seal = seconds_until_seal
         self._failed_checks = failed_checks
@@ -210,13 +222,14 @@ class SealPaths:
                 self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False
             ),
             update: node_operation(
-                partial(initialize_cluster, self._seal, self._bootstrap),
+                partial(initialize_cluster, self._seal, self._bootstrap, self._wrap_new_key),
                 "Initialize the cluster and return the key shares and the root token.",
                 INIT_FIELDS,
                 guard=public,
                 without_cluster=self._found_cluster,
             ),
         }
+        keys = node_operation(self._read_keys, "Read the encrypted unseal keys.", guard=public, on_leader=False)
         status = node_operation(self._status, "Read this node's seal status.", guard=public, on_leader=False)
         unseal = node_operation(self._unseal, "Submit an unseal key share.", _UNSEAL, guard=public, on_leader=False)
         seal = node_operation(
@@ -232,7 +245,14 @@ class SealPaths:
                 "The health of this node's seal.",
                 PathSpec("", {read: backends}, "The key shares and auto-unseal providers that can unseal this node."),
             ),
-            sys_mount("init", "Initializes a new cluster.", PathSpec("", init, "The cluster's initialization.")),
+            sys_mount(
+                "init",
+                "Initializes a new cluster.",
+                PathSpec("", init, "The cluster's initialization."),
+                PathSpec(
+                    "keys", {read: keys}, "The unseal keys of a self-initialized cluster, encrypted to their holders."
+                ),
+            ),
             sys_mount(
                 "seal-status",
                 "This node's seal status.",
@@ -253,6 +273,11 @@ class SealPaths:
 
     async def _initialized(self, ctx: ActionContext) -> Response:
         return Response(data={"initialized": self._seal.initialized})
+
+    async def _read_keys(self, ctx: ActionContext) -> Response:
+        seal, record = await self._consensus.values([SEAL_KEY, unseal_keys.RECORD_KEY])
+        keys = unseal_keys.decode(record, "" if seal is None else decode_config(seal).set_id.hex())
+        return Response(data=msgspec.json.decode(unseal_keys.encode(keys)))
 
     async def _status(self, ctx: ActionContext) -> Response:
         return Response(data=await self._status_fields())
@@ -330,6 +355,7 @@ class SealPaths:
             unhealthy=unhealthy,
             join_problem=self._join_problem(),
             foreign_peers=foreign_peers,
+            initialization=self._initialization_advice(),
         )
         remaining_s, drill = self._seconds_until_seal(), self._in_drill()
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()

@@ -12,6 +12,7 @@ from holdfast.common.durations import parse_seconds
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.server.config import GRACE_ELECTION_TIMEOUTS, LOG_ALIASES, LONGEST_TTL_S_MAX, SealSettings, format_address
 from holdfast.server.vault_config.audit import read_audit
+from holdfast.server.vault_config.initialize import read_initialize
 from holdfast.server.vault_config.listeners import Network, read_network
 from holdfast.server.vault_config.reader import Block, Note, Reader, Severity
 from holdfast.server.vault_config.seals import read_seals
@@ -98,6 +99,7 @@ def _read_document(top: Block, data_dir: str) -> dict[str, Any]:
         "memory_lock": None if disable_mlock is None else "off" if disable_mlock else "on",
         "log": _read_log(top),
         "audit": read_audit(top),
+        "initialize": read_initialize(top),
         "telemetry": _read_telemetry(top),
         "outbound_proxy": _read_proxy(top),
         **_read_plugins(top),

@@ -12,6 +12,7 @@ IGNORED: Mapping[str, str] = {
     "service_registration": "nodes do not register or label themselves; any unsealed node serves all requests",
     "plugin plugin_auto_* plugin_download_*": "install plug-ins in plugin_directory, and register them in the catalog",
     "plugin_file_*": "a plug-in's checksum is verified on the copy that is executed",
+    "initialize_*": "it applies only together with an initialize block",
     "pid_file": "no PID file is written; let the service manager track the process",
     "log_file log_rotate_*": "the log goes to standard error",
     "log_requests_level": "requests are recorded only by audit devices",
@@ -41,7 +42,6 @@ IGNORED: Mapping[str, str] = {
 REJECTED: Mapping[str, str] = {
     "user_lockout": "set user_lockout_config on each auth method with `holdfast auth tune`, and remove the block",
     "entropy": "random bytes come only from the operating system; remove the block",
-    "initialize": "initialize the cluster with `holdfast operator init`, and remove the block",
     "listener.chroot_namespace": "a listener cannot be confined to a namespace; use policies or network rules",
     "listener.x_forwarded_for_client_cert_*": "client certificates are taken only from the TLS handshake",
     "listener.tls_acme_*": "obtain the certificate with an ACME client, and set tls_cert_file and tls_key_file",

@@ -118,6 +118,16 @@ snapshots.s3.path_style: Whether the bucket name is in the URL path instead of t
 snapshots.s3.server_side_encryption: How the store encrypts each snapshot. Defaults to the bucket's setting.
 snapshots.s3.kms_key_id: The KMS key for `aws:kms` or `aws:kms:dsse`. Defaults to the key that AWS manages.
 snapshots.s3.ca_file: The CA of the S3 store. Defaults to the system's CAs.
+initialize.pgp_keys: For [self-initialization](../operations/self-initialization.md), one OpenPGP public key for each unseal key; ASCII-armored, base64, `env://NAME` or `file://PATH`.
+initialize.requests[].name: A unique name. A completed request is never run again under the same name.
+initialize.requests[].path: The API path, without `/v1/`.
+initialize.requests[].operation: "`update`, `create`, `patch`, `read`, `list` or `delete`."
+initialize.requests[].data: The parameters.
+initialize.requests[].token: The token to use instead of the root token.
+initialize.requests[].headers: Only `X-Vault-Namespace` is supported.
+initialize.requests[].when: Whether to run the request. In a list, all values must be true.
+initialize.requests[].allow_failure: Whether initialization continues if the request fails.
+initialize.threshold: How many unseal keys unseal a node. 0 selects 3, or all keys if there are fewer.
 log.level: The lowest level that is logged to stderr.
 log.format: The format of log lines.
 chaos.throwaway: Marks a disposable test cluster, whose processes the same user may inspect. It cannot be changed for an existing data directory.

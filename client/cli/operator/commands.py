@@ -51,6 +51,7 @@ operator.add_later(
         "raft": "holdfast.client.cli.operator.raft:raft",
         "replication": "holdfast.client.cli.operator.replication:replication",
         "rekey": "holdfast.client.cli.operator.keys:rekey",
+        "unseal-keys": "holdfast.client.cli.operator.unseal_keys:unseal_keys",
         "rotate": "holdfast.client.cli.operator.rotate:rotate",
         "rotate-config": "holdfast.client.cli.operator.rotate:rotate_config",
         "seal-provider": "holdfast.client.cli.operator.seal_provider:seal_provider",

@@ -16,7 +16,7 @@ and a keyring rotation change neither the root key nor the wraps.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Literal, Never
 
 import msgspec
@@ -125,7 +125,30 @@ class ProviderWraps:
                 root_key, keyring, wrapping_key, sealed_key, binding, self._runtime.random_bytes
             )
         )
-        record = ProviderRecord(
+        record = self._make_record(spec, parameters, wrap)
+        checks = (Precondition(PROVIDERS_KEY, revision), Precondition(KEYRING_KEY, keyring.revision))
+        await self._store(providers.with_added(record), checks, timeout_s=timeout_s)
+        return record
+
+    async def wrap_first_key(self, specs: Sequence[Spec], cluster_id: str, root_key: bytes) -> Put:
+        """Return the providers' record for the batch that initializes a cluster.
+
+        Raises InvalidArgument, or FailedPrecondition if a provider fails.
+        """
+        providers = ProviderList()
+        for spec in specs[:PROVIDERS_MAX]:
+            parameters = _checked(spec)
+            binding = Binding(cluster_id=cluster_id, name=spec.name, type=spec.type)
+            try:
+                wrapping_key, sealed_key = await self._sealed_key(parameters, binding)
+            except ProviderError as error:
+                raise _rejected(spec.name, error) from None
+            wrap = envelope.seal(root_key, wrapping_key, sealed_key, binding, self._runtime.random_bytes)
+            providers = providers.with_added(self._make_record(spec, parameters, wrap))
+        return Put(PROVIDERS_KEY, records.encode(providers))
+
+    def _make_record(self, spec: Spec, parameters: dict[str, str], wrap: bytes) -> ProviderRecord:
+        return ProviderRecord(
             name=spec.name,
             type=spec.type,
             priority=spec.priority,
@@ -134,9 +157,6 @@ class ProviderWraps:
             enrolled_ms=self._runtime.now_ms(),
             enrolled_by=self._node_id,
         )
-        checks = (Precondition(PROVIDERS_KEY, revision), Precondition(KEYRING_KEY, keyring.revision))
-        await self._store(providers.with_added(record), checks, timeout_s=timeout_s)
-        return record
 
     async def remove(self, name: str, *, timeout_s: float) -> None:
         """Remove an auto-unseal provider and its encrypted copy of the root key. Leader only.

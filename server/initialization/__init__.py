@@ -1,0 +1,1 @@
+"""Self-initialization of a new cluster. See DESIGN.md."""
