@@ -56,7 +56,8 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
-from holdfast.core.reads.read_path import Decline, ReadPath
+from holdfast.core.reads.forwarding import ReadForwarder
+from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
 from holdfast.core.request import Request, Response
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
@@ -120,7 +121,10 @@ class Core:
         self._build_dispatcher(forwarder, submitter, main)
         self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.authorize, self._shield)
         batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
-        self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._dispatcher.hand_over)
+        read_forwarder = ReadForwarder(self._intake, self._dispatcher, self._write)
+        self._reads = ReadPath(
+            self._intake, self._admission, batch, self._write, self._dispatcher.hand_over, read_forwarder
+        )
         self._watch_authorizer = WatchAuthorizer(self._intake, self._admission, self._actions)
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer, consensus)
@@ -240,6 +244,13 @@ class Core:
     def handle_declared(self, request: Request) -> Coroutine[Any, Any, Response]:
         """Serve, like `handle`, a request of self-initialization, during which clients are rejected."""
         return self._serve(request, CallKind.CLIENT, self._check_role)
+
+    async def read_for_follower(self, request: Request) -> Response | None:
+        """Serve a forwarded read like `handle`. Return None, and change nothing, if it needs a write."""
+        if self._router.may_read(request) and self._router.action(request) is None:
+            with contextlib.suppress(MustWrite):
+                return await self._serve(request, CallKind.FORWARDED_READ, self.check_serving)
+        return None
 
     async def _serve(self, request: Request, kind: CallKind, check_serving: Callable[[], None]) -> Response:
         if (action := self._router.action(request)) is not None:

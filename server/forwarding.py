@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -22,6 +22,7 @@ from holdfast.server import released_actions
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
 
+T = TypeVar("T")
 Handle = Callable[[Request], Awaitable[Response]]
 
 CORE_REQUEST = "core.request"
@@ -30,6 +31,9 @@ CORE_ACTION = "core.action"
 
 It differs from the call for ordinary requests, so that an older node rejects them as unimplemented.
 """
+
+CORE_READ = "core.read"
+"""The peer call that forwards a read. Its response is empty if the read needs a write."""
 
 CORE_BATCH = "core.batch"
 """The peer call that sends an evaluated batch to the leader, from feature level 3."""
@@ -147,6 +151,10 @@ class PeerForwarder:
         """Send a write to the leader. Raises the leader's error, Unavailable or OutcomeUnknown."""
         return self._counted(self._request, leader_id, request)
 
+    async def forward_read(self, leader_id: str, request: Request) -> Response | None:
+        """Send a read to the leader. Return None if it needs a write."""
+        return await self._counted(self._read, leader_id, request)
+
     async def forward_action(self, leader_id: str, request: Request) -> Response:
         """Send a node operation to the leader."""
         return await self._counted(self._node_operation, leader_id, request)
@@ -155,9 +163,7 @@ class PeerForwarder:
         """Have the leader verify a request's MFA codes or start its approval."""
         return await self._counted(partial(self._request, authorize_only=True), leader_id, request)
 
-    async def _counted(
-        self, send: Callable[[str, Request], Awaitable[Response]], leader_id: str, request: Request
-    ) -> Response:
+    async def _counted(self, send: Callable[[str, Request], Awaitable[T]], leader_id: str, request: Request) -> T:
         outcome = "ERROR"
         try:
             response = await send(leader_id, request)
@@ -200,6 +206,11 @@ class PeerForwarder:
             return await self._request(leader_id, compatible, name, authorize_only=authorize_only)
         return await json_worker.parse(reply, decode_response, reply)
 
+    async def _read(self, leader_id: str, request: Request) -> Response | None:
+        payload = await json_worker.run_if(is_expensive_value(request.data), encode_request, request)
+        reply = await self._call(leader_id, CORE_READ, payload, request.timeout_s)
+        return await json_worker.parse(reply, decode_response, reply) if reply else None
+
     async def _node_operation(self, leader_id: str, request: Request) -> Response:
         try:
             return await self._request(leader_id, request, CORE_ACTION)
@@ -239,6 +250,19 @@ def serve_submissions(
         return msgspec.msgpack.encode(pack_outcome(await receive(caller, payload)))
 
     serve_member(calls, CORE_BATCH, outcome, on_fatal)
+
+
+def serve_reads(
+    calls: PeerCalls, read: Callable[[Request], Awaitable[Response | None]], on_fatal: Callable[[Fatal], None]
+) -> None:
+    """Register the handler for the reads that followers forward to this node."""
+
+    async def respond(caller: str, payload: bytes) -> bytes:
+        request, _ = await json_worker.parse(payload, _decode, payload, caller)
+        response = await read(request)
+        return b"" if response is None else await response_codec.encode_async(response)
+
+    serve_member(calls, CORE_READ, respond, on_fatal)
 
 
 def serve_forwarded(calls: PeerCalls, handle: Handle, authorize: Handle, on_fatal: Callable[[Fatal], None]) -> None:

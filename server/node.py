@@ -100,7 +100,7 @@ from holdfast.server.config import (
 from holdfast.server.destinations import ClusterDestinations
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
-from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_submissions
+from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_reads, serve_submissions
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.server.initialization.progress import InitializationGate
@@ -576,6 +576,7 @@ class Node:
             route=self._core.inspector.route,
             clock=runtime.monotonic,
         )
+        serve_reads(self._network, self._core.read_for_follower, runtime.on_fatal)
         serve_forwarded(self._network, self._handle_forwarded, self._core.authorize, runtime.on_fatal)
         serve_submissions(self._network, self._core.leader_link.receiver.receive, runtime.on_fatal)
         self._raft.on_replaced(self._state_replaced)

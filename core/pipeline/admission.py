@@ -70,7 +70,7 @@ from holdfast.storage.transaction import Transaction
 _PUTS = (Operation.UPDATE, Operation.CREATE)
 """Operations that resolve to a create or an update, depending on whether the target exists."""
 
-_CACHEABLE = (CallKind.CLIENT, CallKind.HANDED_OVER, CallKind.STREAM)
+_CACHEABLE = (CallKind.CLIENT, CallKind.HANDED_OVER, CallKind.FORWARDED_READ, CallKind.STREAM)
 
 _NOT_ALLOWED = (
     "permission denied: the token's policies do not allow this request. Request a policy that does; sys/why-denied"

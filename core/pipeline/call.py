@@ -41,6 +41,9 @@ class Forwarder(Protocol):
     async def forward(self, leader_id: str, request: Request) -> Response:
         """Call `Core.handle` for a write."""
 
+    async def forward_read(self, leader_id: str, request: Request) -> Response | None:
+        """Call `Core.read_for_follower`."""
+
     async def forward_action(self, leader_id: str, request: Request) -> Response:
         """Call `Core.handle` for a node operation."""
 
@@ -79,6 +82,9 @@ class Limits:
     writes_max: concurrent writes that hold or wait for an object lock.
     waiters_max: writes that wait for the same object.
     attempts_max: evaluations of a request that keeps conflicting.
+    far_writes_max: a far follower forwards writes while fewer are in flight. It evaluates further ones itself, so that
+        a burst does not queue for the leader's CPU.
+    forwarded_reads_max: concurrent reads that a follower with a slow disk forwards. Further ones wait for the disk.
     hand_over_s: how long a follower retries a write that a sealed or unavailable leader rejects.
     pause_s_min, pause_s_max: the initial and the maximum backoff between attempts.
     """
@@ -90,6 +96,8 @@ class Limits:
     writes_max: int = 4096
     waiters_max: int = 512
     attempts_max: int = 16
+    far_writes_max: int = 32
+    forwarded_reads_max: int = 512
     hand_over_s: float = 2.0
     pause_s_min: float = 0.002
     pause_s_max: float = 0.2
@@ -176,7 +184,9 @@ class CallKind(enum.Enum):
 
     CLIENT = enum.auto()
     HANDED_OVER = enum.auto()
-    """A worker process of this node has applied the rate limits, and cannot serve the request."""
+    """A worker process, or a failed attempt to forward a read, has applied the rate limits."""
+    FORWARDED_READ = enum.auto()
+    """A read that must not become a write, because the follower that sent it may serve it again."""
     INTERNAL = enum.auto()
     """The server's own write, which has no token (`Core.serve_unauthenticated`)."""
     AUTHORIZATION = enum.auto()

@@ -85,6 +85,8 @@ class Dispatcher:
     _client: bytes = b""
     """The prefix of this node's request ids. Never logged or returned, so no client can fetch a recorded response."""
     _sequence: Iterator[int] = field(default_factory=itertools.count)
+    _writes: int = 0
+    """The number of writes in flight."""
 
     def as_write(self, call: Call) -> Call:
         """Return the call that `write` takes: with a request id if this node retries it, and without `as_stored`,
@@ -100,6 +102,7 @@ class Dispatcher:
     async def write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. begun: a transaction to continue, if its reads are still valid."""
         began_s = self.intake.runtime.monotonic()
+        self._writes += 1
         try:
             return await self._attempt(call, begun)
         except HandOver:  # the main process generates its own request id
@@ -109,6 +112,8 @@ class Dispatcher:
             if call.reached_plugin or not call.own_id:
                 raise
             return await self._resolve(call, began_s, unknown)
+        finally:
+            self._writes -= 1
 
     async def authorize(self, request: Request) -> Response:
         """Have the leader verify a request's MFA codes or start its approval, without running its handler."""
@@ -122,7 +127,7 @@ class Dispatcher:
     async def _attempt(self, call: Call, begun: Transaction | None) -> Response:
         """Commit here or through the leader. Retry until the deadline as long as nothing was appended."""
         if self.main is not None:
-            if not (self.main.accepts_batches and _may_run_remotely(call)):
+            if not (self.main.accepts_batches and _may_run_remotely(call)) or self._is_forwarding_faster():
                 raise HandOver
             return await self.commit(call, self.remote, begun)
         node_id = self.intake.node_id
@@ -145,7 +150,7 @@ class Dispatcher:
                 raise NotLeader("this node is not the leader", details={"leader_id": leader_id})
             elif not leader_id:
                 raise NoLeader("no leader is known: an election is in progress or quorum is lost; retry the request")
-            elif may_submit and await self.link.can_submit():
+            elif may_submit and not self._is_forwarding_faster() and await self.link.can_submit():
                 call.is_remote = True
                 try:
                     return await self.commit(call, self.remote, begun)
@@ -171,6 +176,11 @@ class Dispatcher:
             await self.intake.committer.pause(call, attempt)
             self.intake.gate()
         raise AssertionError("unreachable code: the write retry loop ends only by returning or raising")
+
+    def _is_forwarding_faster(self) -> bool:
+        """Return whether the read barrier before an evaluation here costs more than the leader's evaluation."""
+        consensus = self.intake.consensus
+        return consensus.has_slower_disk() or (consensus.is_far() and self._writes <= self.limits.far_writes_max)
 
     async def commit(self, call: Call, path: WritePath, begun: Transaction | None = None) -> Response:
         """Commit a write and audit its outcome. Once an audited write is proposed, its caller cannot cancel it."""

@@ -12,8 +12,8 @@ from holdfast.cluster.raft.consensus import ConsensusStatus, Outcome
 from holdfast.core.pipeline.call import Call, CallKind, Forwarder
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.submission import REJECTED, BatchReceiver
-from holdfast.core.request import Response
-from holdfast.proto.errors import OutcomeUnknown
+from holdfast.core.request import Request, Response
+from holdfast.proto.errors import NoLeader, OutcomeUnknown
 from holdfast.storage import compatibility
 
 T = TypeVar("T")
@@ -77,6 +77,15 @@ class LeaderLink:
         sending = (forwarder.forward_authorization if is_authorization else forwarder.forward)(leader_id, request)
         is_retried = request.node_retries and request.request_id is not None
         return await (self._until_leader_changes(leader_id, sending) if is_retried else sending)
+
+    async def forward_read(self, request: Request, timeout_s: float) -> Response | None:
+        """Have the leader serve a read. Return None if it needs a write. Raises NoLeader, and as `Forwarder`."""
+        intake = self._intake
+        leader_id = intake.consensus.leader_id()
+        if leader_id in ("", intake.node_id):
+            raise NoLeader("no other node is known to be the leader; retry the request")
+        request = msgspec.structs.replace(request, forwarded_by=intake.node_id, timeout_s=timeout_s)
+        return await self._until_leader_changes(leader_id, self._forwarder.forward_read(leader_id, request))
 
     async def _until_leader_changes(self, leader_id: str, sending: Awaitable[T]) -> T:
         """Wait for a write that was sent. Raises OutcomeUnknown as soon as another node leads: a frozen or partitioned

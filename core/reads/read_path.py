@@ -16,6 +16,7 @@ from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import add_lenient_fields
 from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.batch_queue import BatchQueue
+from holdfast.core.reads.forwarding import ReadForwarder, may_forward
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.proto.errors import (
     AuditFailed,
@@ -57,6 +58,7 @@ class ReadPath:
     batch: BatchReader
     write: Callable[[Call], Awaitable[Response]]
     hand_over: Callable[[Call], Awaitable[Response]]
+    forwarder: ReadForwarder
 
     def __post_init__(self) -> None:
         self._joined = BatchQueue(self._serve_joined)
@@ -65,6 +67,8 @@ class ReadPath:
         """Serve the ordinary reads of several clients. See `Core.read_batch`."""
         if not self._needs_barrier(requests.values()):
             return await self._serve_current(requests, decline)
+        if self.intake.consensus.has_slower_disk():
+            return {}
         waiting = {
             index: request
             for index, request in self.batch.select(requests).items()
@@ -93,9 +97,25 @@ class ReadPath:
             drop_traceback(error)
             return dict.fromkeys(responses, error)
 
-    async def serve(self, requests: Sequence[Request], kind: CallKind) -> list[Outcome]:
+    def serve(self, requests: Sequence[Request], kind: CallKind) -> Awaitable[list[Outcome]]:
         """Return the response or the error of each read of one client. See `Core.read_all`."""
         deadline = Deadline(requests[0].timeout_s)
+        if self.intake.consensus.has_slower_disk() and all(map(may_forward, requests)):
+            return self._forward(requests, deadline, kind)
+        return self._serve_here(requests, deadline, kind)
+
+    async def _forward(self, requests: Sequence[Request], deadline: Deadline, kind: CallKind) -> list[Outcome]:
+        """Forward the reads, and serve here those that the leader did not."""
+        outcomes: list[Outcome | None] = []
+        for first in range(0, len(requests), EVALUATIONS_MAX):
+            part = requests[first : first + EVALUATIONS_MAX]
+            outcomes += await asyncio.gather(*(self.forwarder.serve(request, deadline, kind) for request in part))
+        remaining = [request for request, outcome in zip(requests, outcomes, strict=True) if outcome is None]
+        served = iter(await self._serve_here(remaining, deadline, CallKind.HANDED_OVER) if remaining else ())
+        self.intake.gate()  # withhold the responses if the node was sealed meanwhile
+        return [next(served) if outcome is None else outcome for outcome in outcomes]
+
+    async def _serve_here(self, requests: Sequence[Request], deadline: Deadline, kind: CallKind) -> list[Outcome]:
         if self._needs_barrier(requests):
             await self.intake.until_current(deadline)
         may_batch = kind is CallKind.CLIENT  # the others have been counted against the rate limits
@@ -176,6 +196,8 @@ class ReadPath:
                 call.trail.abandoned()
                 raise
             except MustWrite:
+                if kind is CallKind.FORWARDED_READ:
+                    raise
                 return await self.write(call)
             except HandOver:
                 return await self.hand_over(call)

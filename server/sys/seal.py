@@ -347,7 +347,8 @@ class SealPaths:
             for provider_status in providers
             if provider_status.health not in _WORKING
         ]
-        foreign_peers = self._consensus.status().foreign_peers
+        consensus = self._consensus.status()
+        foreign_peers = consensus.foreign_peers
         step = next_step(
             status,
             part=part,
@@ -361,6 +362,9 @@ class SealPaths:
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()
         if report.reason != Reason.DR_SECONDARY:  # a role needs no action
             step = f"{explain(report.reason)} {step}".strip()
+        if consensus.slow_disk:
+            advice = f"This node's disk takes {consensus.sync_s * 1000:.0f} ms to sync: check its load and I/O limits."
+            step = f"{step} {advice}".strip()
         failures = self._failed_checks()
         step = f"{step} {describe_failures(failures)}".strip()
         return {
@@ -394,6 +398,7 @@ class SealPaths:
             **_service_fields(report),
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),
+            **({"slow_disk": True} if consensus.slow_disk else {}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
             **({"differing_settings": differing} if (differing := self._differing_settings()) else {}),
             **({"failed_checks": msgspec.to_builtins(list(failures))} if failures else {}),

@@ -40,7 +40,10 @@ class ConsensusProxy:
         self._tasks = BackgroundTasks()
         self._recent: OrderedDict[bytes, list[Record | None]] = OrderedDict()
         """Recently read records by key. The list is empty during the read, so a change meanwhile removes it too."""
+        self._delays: Sequence[bool] = (False, False)
+        """What the main process last reported for `is_far` and `has_slower_disk`."""
         link.handlers["applied"] = self._applied
+        link.handlers["delays"] = self._adopt_delays
 
     def subscribe(self, listener: Listener) -> Callable[[], None]:
         """Register a listener for applied changes, and return a function that unregisters it."""
@@ -54,6 +57,17 @@ class ConsensusProxy:
     def current(self) -> bool:
         """Return False, so that reads wait for a read barrier: a worker may not have seen the latest writes yet."""
         return False
+
+    def is_far(self) -> bool:
+        """Return whether the node was recently far from its leader."""
+        return self._delays[0]
+
+    def has_slower_disk(self) -> bool:
+        """Return whether the node recently had a slower disk than its leader."""
+        return self._delays[1]
+
+    def _adopt_delays(self, delays: Sequence[bool]) -> None:
+        self._delays = delays
 
     def overdue(self) -> bool:
         """Return False: this process has no consensus timers."""

@@ -128,8 +128,10 @@ class WorkerService:
         self._link.notify("clear_caches")
 
     def send_hints(self, *, is_monitored: bool) -> None:
-        """Update the worker's `NodeHints`."""
+        """Update the worker's `NodeHints`, and what it knows about the delay of read barriers."""
         self._send_if_changed("hints", self._parts.hints(is_monitored=is_monitored))
+        consensus = self._parts.consensus
+        self._send_if_changed("delays", (consensus.is_far(), consensus.has_slower_disk()))
 
     def close(self) -> None:
         """Stop sending changes, and record the audit chains that the worker did not end."""

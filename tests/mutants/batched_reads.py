@@ -71,7 +71,7 @@ _CHECKS = {
             f"{_UNIT}a_follower_sees_a_revocation_that_arrives_with_the_read_barrier",
         ),
     ],
-    ("core/reads/read_path.py", "ReadPath.serve"): [
+    ("core/reads/read_path.py", "ReadPath._serve_here"): [
         ("a_workers_count", "kind is CallKind.CLIENT", "True", _COUNTED),
     ],
     ("core/reads/read_path.py", "ReadPath._release"): [

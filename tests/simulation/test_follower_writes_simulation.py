@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from support.delayed_cluster import DelayedCluster
 from support.follower_writes import Simulation
 from support.replication_sim.environment import SimulationLoop, Trace, simulated_environment
 from support.worker_faults import CHANGES, WorkerSimulation
@@ -43,6 +44,13 @@ def test_writes_at_any_node_are_linearizable(seed: int) -> None:
     simulation = simulate(Simulation, seed, faults=6)
     assert not simulation.violations
     assert all(simulation.seen[event] for event in ("batches", "forwarded", "writes", "logins")), simulation.seen
+
+
+@pytest.mark.parametrize("seed", _SEEDS)
+def test_requests_are_linearizable_with_distance_and_slow_disks(seed: int) -> None:
+    simulation = simulate(DelayedCluster, seed, faults=3)
+    assert not simulation.violations
+    assert all(simulation.seen[event] for event in ("forwarded reads", "writes", "logins")), simulation.seen
 
 
 @pytest.mark.parametrize("seed", _SEEDS[:12])
