@@ -6,10 +6,11 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
+from statistics import median
 
 from holdfast.chaos.checkers.contract import Evidence, Verdict
 from holdfast.chaos.checkers.simple import verdict
-from holdfast.chaos.history import NEMESIS, Entry, operations
+from holdfast.chaos.history import MONITOR, NEMESIS, Entry, operations
 
 WRITES = ("write", "cas", "audited")
 
@@ -120,6 +121,46 @@ class RejectsWrites:
             f"{len(tried)} writes were refused with {self.error} during: {self.fault}",
             f"writes were not refused with {self.error} during: {self.fault}",
             len(tried),
+        )
+
+
+@dataclass(frozen=True)
+class AvoidsSlowDisk:
+    """Checks that, from `after_s` real seconds after the injection until healing, the fault's target is not the leader
+    and its median read takes at most `read_s`. A failed read counts as slow.
+    """
+
+    fault: str
+    after_s: float
+    read_s: float
+    name: str = "avoids-slow-disk"
+
+    def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
+        injections = {e.time_ns: e for e in entries if (e.process, e.f, e.value) == (NEMESIS, "inject", self.fault)}
+        affected = {
+            entry.index: entry
+            for since, until in _active_intervals(entries, self.fault)
+            for entry in entries
+            if since + self.after_s * 1e9 <= entry.time_ns <= until
+            and entry.node in injections[since].details["targets"]
+        }
+        states = [entry for entry in affected.values() if (entry.process, entry.f) == (MONITOR, "state")]
+        leaders = sorted({state.node for state in states if state.value["role"] == "leader"})
+        problems: list[object] = [{"leader": node} for node in leaders]
+        reads_s = [
+            each.done.time_s - each.invoke.time_s if each.done and each.outcome == "ok" else float("inf")
+            for each in operations(entries)
+            if each.invoke.f == "read" and each.invoke.index in affected
+        ]
+        median_s = median(reads_s or [0.0])
+        if median_s > self.read_s:
+            problems.append({"median_read": f"{median_s:.3f} s"})
+        return verdict(
+            self.name,
+            problems,
+            f"the node followed, and the median of its {len(reads_s)} reads was {median_s:.3f} s during: {self.fault}",
+            f"kinds of work stayed on the slow disk during: {self.fault}",
+            len(reads_s),
         )
 
 

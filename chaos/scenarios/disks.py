@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast.chaos.checkers.availability import RejectsWrites, ServesThrough
+from holdfast.chaos.checkers.availability import AvoidsSlowDisk, RejectsWrites, ServesThrough
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.corruption import flipped_bits, restore_damaged
 from holdfast.chaos.nemesis.disks import (
@@ -17,6 +17,7 @@ from holdfast.chaos.scenario import Scenario, at
 from holdfast.chaos.workload.registers import Registers
 
 FULL = full_disk("all", left_mib=24)
+SLOW_LEADER = slow_sync("leader", 800)
 
 SCENARIOS = [
     Scenario(
@@ -62,6 +63,14 @@ SCENARIOS = [
         setup=[prepare_disks],
         timeline=[at(3, slow_sync("follower", 400), until=11), at(13, slow_sync("majority", 400), until=21)],
         duration_s=24,
+    ),
+    Scenario(
+        name="slow-leader-disk",
+        summary="The leader's fsync takes 0.8 s: it hands over and forwards its reads. Then all nodes lose power.",
+        setup=[prepare_disks],
+        timeline=[at(3, SLOW_LEADER, until=25), at(25, power_loss("all"), until=26)],
+        duration_s=32,
+        invariants=safe(AvoidsSlowDisk(SLOW_LEADER.name, after_s=10, read_s=0.4)),
     ),
     Scenario(
         name="power-loss",
