@@ -1,4 +1,4 @@
-"""Reports a process's state to a service manager with systemd's notification protocol, sd_notify(3)."""
+"""Reports a process's state to systemd (sd_notify(3)), and the priority of its log lines (sd-daemon(3))."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import os
 import socket
 import time
 from collections.abc import Iterator
+from typing import TextIO
 
 NOTIFY_SOCKET = "NOTIFY_SOCKET"
 """The environment variable with the service manager's address."""
@@ -15,6 +16,23 @@ NOTIFY_SOCKET = "NOTIFY_SOCKET"
 SEND_TIMEOUT_S = 1.0
 
 log = logging.getLogger(__name__)
+
+_PRIORITIES = {logging.CRITICAL: 2, logging.ERROR: 3, logging.WARNING: 4, logging.INFO: 6, logging.NOTSET: 7}
+
+
+def is_journal(stream: TextIO) -> bool:
+    """Return whether systemd connected a stream to its journal. A child's redirected stream is not."""
+    try:
+        status = os.fstat(stream.fileno())
+    except OSError:
+        return False
+    return os.environ.get("JOURNAL_STREAM") == f"{status.st_dev}:{status.st_ino}"
+
+
+def with_priority(text: str, level: int) -> str:
+    """Prefix each line with the syslog priority of a logging level. The journal removes the prefix."""
+    priority = next(priority for threshold, priority in _PRIORITIES.items() if level >= threshold)
+    return "\n".join(f"<{priority}>{line}" for line in text.split("\n"))
 
 
 class ServiceManager:

@@ -361,7 +361,12 @@ def main() -> NoReturn:
         error.show()
         sys.exit(EXIT_ERROR)
     except (ConfigError, HoldfastError) as error:
-        click.echo(f"holdfastd: {error}", err=True)
+        import logging
+
+        from holdfast.common.systemd import is_journal, with_priority
+
+        text = f"holdfastd: {error}"
+        click.echo(with_priority(text, logging.ERROR) if is_journal(sys.stderr) else text, err=True)
         sys.exit(EXIT_FATAL if isinstance(error, Fatal) else EXIT_ERROR)
 
 

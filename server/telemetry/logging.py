@@ -17,6 +17,7 @@ from typing import Any, TextIO
 import structlog
 from structlog.typing import EventDict, Processor, WrappedLogger
 
+from holdfast.common.systemd import is_journal, with_priority
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.config import LogConfig
 
@@ -33,9 +34,14 @@ SENSITIVE_ENDINGS = ("_key", "_keys", "keyring", "privatekey")
 _LEVELS = {"debug": logging.DEBUG, "info": logging.INFO, "warning": logging.WARNING, "error": logging.ERROR}
 
 
+class _JournalHandler(logging.StreamHandler[TextIO]):
+    def format(self, record: logging.LogRecord) -> str:
+        return with_priority(super().format(record), record.levelno)
+
+
 def configure(config: LogConfig, *, node_id: str, stream: TextIO = sys.stderr) -> None:
     """Route structlog and the standard library's logging to `stream`. Called once, by the process that owns stderr."""
-    handler = logging.StreamHandler(stream)
+    handler = _JournalHandler(stream) if is_journal(stream) else logging.StreamHandler(stream)
     handler.setFormatter(formatter(node_id, config.format, colors=stream.isatty()))
     root = logging.getLogger()
     root.handlers[:] = [handler]

@@ -75,3 +75,21 @@ def test_a_missing_notification_socket_is_tolerated_and_not_inherited(
     monkeypatch.setenv("NOTIFY_SOCKET", str(tmp_path / "absent"))
     ServiceManager.from_environment().notify_ready()
     assert "NOTIFY_SOCKET" not in os.environ
+
+
+@pytest.mark.parametrize("prefixes", [["<6>", "<4>", "<3>"], ["", "", ""]], ids=["journal", "redirected"])
+def test_log_lines_have_a_priority_only_in_the_journal(tmp_path: Path, prefixes: list[str]) -> None:
+    program = """if True:
+        import logging
+        from holdfast.server.config import LogConfig
+        from holdfast.server.telemetry.logging import configure
+        configure(LogConfig(format="json"), node_id="a")
+        for log in (logging.info, logging.warning, logging.error):
+            log("event")
+    """
+    file = tmp_path / "stderr"
+    with file.open("w") as stream:
+        journal = (file if any(prefixes) else tmp_path).stat()
+        environment = {**os.environ, "JOURNAL_STREAM": f"{journal.st_dev}:{journal.st_ino}"}
+        subprocess.run([sys.executable, "-P", "-c", program], stderr=stream, env=environment, check=True)
+    assert [line.partition("{")[0] for line in file.read_text().splitlines()] == prefixes
