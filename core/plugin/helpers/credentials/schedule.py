@@ -5,12 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Protocol
 
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-
-try:
-    import cronsim
-except ImportError:  # the extra `databases`
-    cronsim = None  # type: ignore[assignment]
+from holdfast.proto.errors import InvalidArgument
 
 
 class Timed(Protocol):
@@ -45,10 +40,8 @@ def change_at(role: Timed, now: float) -> float:
 
 
 def _next(schedule: str, after: float) -> float:
-    if cronsim is None:
-        raise FailedPrecondition(
-            "rotation_schedule requires cronsim, which this node lacks: pip install 'holdfast-secrets[databases]'"
-        )
+    import cronsim  # on first use, because few nodes have a schedule
+
     try:
         next_time: datetime = next(cronsim.CronSim(schedule, datetime.fromtimestamp(after, UTC)))
     except (cronsim.CronSimError, StopIteration):
