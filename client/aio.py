@@ -18,12 +18,12 @@ from holdfast.client.api_keys import AsyncKeys
 from holdfast.client.calls import auth
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
-from holdfast.client.channels import credentials, options
+from holdfast.client.channels import channel_arguments, credentials
 from holdfast.client.config import ClientConfig
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.retry import Effect
 from holdfast.client.seal_providers import AsyncSealProviders
-from holdfast.client.session import Attempt, CallSession, ClientBase
+from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.client.sync import Client
 from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling
 from holdfast.common.clock import elapsed_s
@@ -54,8 +54,8 @@ class AsyncClient(ClientBase):
         self._clock = clock
         self._sleep = sleep
         self._credentials = credentials(self._state.config)
-        self._channels: dict[tuple[str, bool], aio.Channel] = {}
-        self._methods: dict[tuple[str, bool, str], aio.UnaryUnaryMultiCallable[Any, Any]] = {}
+        self._channels: dict[tuple[str, Transport], aio.Channel] = {}
+        self._methods: dict[tuple[str, Transport, str], aio.UnaryUnaryMultiCallable[Any, Any]] = {}
         self._closed = False
         self._loop: asyncio.AbstractEventLoop | None = None
         settings = self._state.config
@@ -166,7 +166,7 @@ class AsyncClient(ClientBase):
 
     def _method(self, address: str, call: Call[Any]) -> aio.UnaryUnaryMultiCallable[Any, Any]:
         self._check_loop()
-        key = (address, address in self._state.http1_addresses, call.method)
+        key = (address, self._state.transport(address), call.method)
         if key not in self._methods:
             self._methods[key] = self._connect(address).unary_unary(
                 call.method,
@@ -185,17 +185,20 @@ class AsyncClient(ClientBase):
     def _connect(self, address: str) -> aio.Channel:
         if self._closed:
             raise RuntimeError("this client is closed; create a new one")
-        config, uses_http1 = self._state.config, address in self._state.http1_addresses
-        key = address, uses_http1
+        config = self._state.config
+        transport = self._state.transport(address)
+        key = address, transport
         if key not in self._channels:
-            if uses_http1:
+            next_hop, options = channel_arguments(config, address)
+            if transport is not Transport.GRPC:
+                from holdfast.client.web_channel import CHANNELS
                 from holdfast.client.web_channel_aio import AsyncWebChannel
 
-                self._channels[key] = cast("aio.Channel", AsyncWebChannel(config, address))
+                self._channels[key] = cast("aio.Channel", AsyncWebChannel(CHANNELS[transport](config, address)))
             elif config.uses_tls(address):
-                self._channels[key] = aio.secure_channel(address, self._credentials, options(config, address))
+                self._channels[key] = aio.secure_channel(next_hop, self._credentials, options)
             else:
-                self._channels[key] = aio.insecure_channel(address, options(config, address))
+                self._channels[key] = aio.insecure_channel(next_hop, options)
         return self._channels[key]
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import ipaddress
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +10,8 @@ import grpc
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import LocalError
+from holdfast.client.proxies import find_route
+from holdfast.client.trust import default_roots
 
 ANSWER_BYTES_MAX = 128 * 1024 * 1024
 """The maximum response size: a batch of 100 secrets of 1 MiB, with headroom."""
@@ -26,8 +27,11 @@ _CERTIFICATE = b"CERTIFICATE"
 
 def credentials(config: ClientConfig) -> grpc.ChannelCredentials:
     """Load TLS credentials from the files in `config`. Raises LocalError if one cannot be read."""
+    roots = _read(config.ca_file, "the CA file", _CERTIFICATE) or config.ca_data.encode()
+    if not roots and any(map(config.uses_tls, config.targets)):
+        roots = "\n".join(default_roots()).encode()
     return grpc.ssl_channel_credentials(
-        root_certificates=_read(config.ca_file, "the CA file", _CERTIFICATE) or config.ca_data.encode() or None,
+        root_certificates=roots or None,
         private_key=_read(config.client_key_file, "the client key", b"PRIVATE KEY"),
         certificate_chain=_read(config.client_cert_file, "the client certificate", _CERTIFICATE),
     )
@@ -39,8 +43,20 @@ def connect_timeout_ms(config: ClientConfig) -> int:
     return max(CONNECT_TIMEOUT_MS, round(min(wanted_s, CONNECT_TIMEOUT_S_MAX) * 1000))
 
 
-def options(config: ClientConfig, address: str) -> list[tuple[str, Any]]:
-    """Return the channel options for `address`."""
+def channel_arguments(config: ClientConfig, target: str) -> tuple[str, list[tuple[str, Any]]]:
+    """Return the address that gRPC connects to for one of the targets, and the channel's options."""
+    address = config.locate(target)
+    proxy = find_route(config.url(address), config.proxy_url).server
+    if proxy is None:
+        return address, options(config)
+    # With the option grpc.http_proxy, gRPC would still apply no_proxy, and would parse and log the password.
+    tunnel = [("grpc.http_connect_server", address), ("grpc.default_authority", config.tls_server_name or address)]
+    tunnel += [("grpc.http_connect_headers", f"{name}:{value}") for name, value in proxy.headers.items()]
+    return proxy.address, [*options(config), *tunnel]
+
+
+def options(config: ClientConfig) -> list[tuple[str, Any]]:
+    """Return the options of every channel."""
     chosen: list[tuple[str, Any]] = [
         ("grpc.max_receive_message_length", ANSWER_BYTES_MAX),
         # Detect a dead connection within half a minute, even while a call is waiting on it.
@@ -56,11 +72,10 @@ def options(config: ClientConfig, address: str) -> list[tuple[str, Any]]:
         ("grpc.service_config_disable_resolution", 1),
         # Clients do not implicitly share connections.
         ("grpc.use_local_subchannel_pool", 1),
+        ("grpc.enable_http_proxy", 0),
     ]
     if config.tls_server_name:
         chosen.append(("grpc.ssl_target_name_override", config.tls_server_name))
-    if _is_loopback(address):
-        chosen.append(("grpc.enable_http_proxy", 0))
     return chosen
 
 
@@ -76,11 +91,3 @@ def _read(path: Path | None, what: str, holds: bytes) -> bytes | None:
     if holds + b"-----" not in content:
         raise LocalError(f"{what} {path} contains no {holds.decode().lower()}. Is it the right file?", field="tls")
     return content
-
-
-def _is_loopback(address: str) -> bool:
-    host = address.rpartition(":")[0].strip("[]")
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

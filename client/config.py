@@ -22,12 +22,26 @@ from holdfast.client.system.files import create_private, find_exposure, open_non
 
 DEFAULT_ADDRESS = "127.0.0.1:8200"
 DEFAULT_PORT = 8200
+HTTPS_PORT = 443
 TOKEN_FILE_NAME = ".holdfast-token"  # noqa: S105  a file name
 TOKEN_BYTES_MAX = 8192
 """The maximum size of a token or a token file, in bytes."""
 
 _PLAIN = "http://"
 _PREFIXES = ("HOLDFAST", "VAULT", "BAO")
+
+
+class PortChoice:
+    """The port of an HTTPS `VAULT_ADDR` that has none. The first selection is final, also among threads."""
+
+    def __init__(self, host: str) -> None:
+        self.target = f"{host}:{DEFAULT_PORT}"
+        self.fallback = f"{host}:{HTTPS_PORT}"
+        self.selected: dict[str, str] = {}
+
+    def select(self, address: str) -> str:
+        """Propose `target` or `fallback`, and return the selected address."""
+        return self.selected.setdefault(self.target, address)
 
 
 @dataclass(frozen=True)
@@ -38,7 +52,7 @@ class ClientConfig:
         `http://host:port` connects without TLS. The first is used until it fails. Calls about one node (seal status,
         unseal, seal, health) always go to the first.
     token: sent with every call; omitted from repr.
-    ca_file: the cluster's CA certificate (PEM), or None for gRPC's built-in public roots.
+    ca_file: the cluster's CA certificate (PEM), or None for the system's CAs and gRPC's public ones.
     ca_data: CA certificates as PEM text, used if `ca_file` is None.
     client_cert_file, client_key_file: the client certificate and its key (PEM); set both or neither.
     tls_server_name: the name to verify in the nodes' certificates instead of the host in the address.
@@ -52,6 +66,9 @@ class ClientConfig:
     hedged_reads: with several addresses, whether `AsyncClient` also sends an unusually slow read to a second node and
         uses the first response. At most 5 % of reads are hedged. Each extra request consumes one use of a use-limited
         token.
+    proxy_url: an HTTP proxy, which overrides the process's `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+    ca_directory: the directory that `ca_data` was read from. Set by `from_environment`.
+    ports: the choice between ports 8200 and 443, which derived copies share. Set by `from_environment`.
     """
 
     addresses: str | Sequence[str] = (DEFAULT_ADDRESS,)
@@ -68,6 +85,9 @@ class ClientConfig:
     hedged_reads: bool = True
     mfa: str = field(default="", repr=False)
     ca_data: str = field(default="", repr=False)
+    proxy_url: str = field(default="", repr=False, kw_only=True)
+    ca_directory: Path | None = field(default=None, repr=False, compare=False, kw_only=True)
+    ports: PortChoice | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     def __post_init__(self) -> None:
         given = self.addresses.split(",") if isinstance(self.addresses, str) else list(self.addresses)
@@ -75,6 +95,8 @@ class ClientConfig:
         if not parsed:
             raise LocalError("no node address was given; set HOLDFAST_ADDR to host:port.", field="addresses")
         object.__setattr__(self, "addresses", parsed)
+        if self.ports is not None and parsed != (self.ports.target,):
+            object.__setattr__(self, "ports", None)
         object.__setattr__(self, "token", checked_token(self.token) if self.token else "")
         if (self.client_cert_file is None) != (self.client_key_file is None):
             raise LocalError(
@@ -114,6 +136,14 @@ class ClientConfig:
         """Return one of `targets` as a URL."""
         return f"https://{target}" if self.uses_tls(target) else _PLAIN + target
 
+    def needs_port(self, target: str) -> bool:
+        """Return whether the port of `target` has yet to be selected."""
+        return self.ports is not None and not self.ports.selected and target == self.ports.target
+
+    def locate(self, target: str) -> str:
+        """Return `target` with its selected port."""
+        return target if self.ports is None else self.ports.selected.get(target, target)
+
     @classmethod
     def from_environment(
         cls, environment: Mapping[str, str] | None = None, *, home: Path | None = None, **overrides: Any
@@ -128,6 +158,9 @@ class ClientConfig:
         settings: dict[str, Any] = {}
         if address := lookup(env, "ADDR"):
             settings["addresses"] = address
+        if overrides.get("addresses") is None:
+            settings["ports"] = _find_port_choice(env)
+        settings["proxy_url"] = lookup(env, "PROXY_ADDR") or lookup(env, "HTTP_PROXY")
         for name, key in (
             ("CACERT", "ca_file"),
             ("CLIENT_CERT", "client_cert_file"),
@@ -157,6 +190,7 @@ class ClientConfig:
                 settings["ca_data"] = value
             elif value := lookup(env, "CAPATH"):
                 settings["ca_data"] = read_ca_directory(Path(value))
+                settings["ca_directory"] = Path(value)
         if not settings.get("token"):
             settings["token"] = read_token_file((home or Path.home()) / TOKEN_FILE_NAME)
         return cls(**settings)
@@ -167,13 +201,25 @@ def lookup(environment: Mapping[str, str], name: str) -> str:
     return next((value for prefix in _PREFIXES if (value := environment.get(f"{prefix}_{name}", "").strip())), "")
 
 
+def _find_port_choice(environment: Mapping[str, str]) -> PortChoice | None:
+    if environment.get("HOLDFAST_ADDR", "").strip():
+        return None
+    portless = re.fullmatch(r"(?i)https://(\[[^\]]+\]|[^:/,]+)/*", lookup(environment, "ADDR"))
+    return PortChoice(portless[1]) if portless else None
+
+
+def find_certificates(text: str) -> list[str]:
+    """Return the PEM certificates in a text."""
+    return re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", text)
+
+
 def read_ca_directory(directory: Path) -> str:
     """Return the PEM certificates in all files of a directory. Raises LocalError if there are none."""
     try:
         texts = [path.read_text(errors="replace") for path in sorted(directory.rglob("*")) if path.is_file()]
     except OSError as problem:
         raise LocalError(f"cannot read the CA directory {directory}: {problem.strerror}.", field="tls") from None
-    found = re.findall(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----", "\n".join(texts))
+    found = find_certificates("\n".join(texts))
     if not found:
         raise LocalError(f"the CA directory {directory} does not exist or contains no PEM certificate.", field="tls")
     return "\n".join(found) + "\n"

@@ -8,7 +8,7 @@ unrecognized status counts as an attempt that may have been applied.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Protocol
 
 import grpc
@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError
 from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-untyped]
 
 from holdfast.client.local_errors import LocalError, TlsFailed
+from holdfast.client.proxies import Route
 from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 
@@ -25,6 +26,9 @@ DETAILS_KEY = "grpc-status-details-bin"
 
 HTTP_STATUS_KEY = "holdfast-http-status"
 """The trailer in which `web_channel.py` reports the status of a response that is not gRPC-Web."""
+
+PORT_SELECTED_KEY = "holdfast-port-selected"
+"""The trailer with which `web_channel.py` ends an attempt that only selected the port."""
 
 
 @dataclass(frozen=True)
@@ -91,6 +95,25 @@ def needs_http1(failure: RpcFailure) -> bool:
     words = (failure.details() or "").lower()
     not_sent = any(phrase in words for phrase in (*_NOT_CONNECTED, *_REJECTS_GRPC))
     return not_sent and any(phrase in words for phrase in _NOT_GRPC) and _from_details(failure) is None
+
+
+def has_selected_port(failure: RpcFailure) -> bool:
+    """Return whether a call was not sent, because its attempt selected the port."""
+    return any(key == PORT_SELECTED_KEY for key, _ in failure.trailing_metadata() or ())
+
+
+def translate_with_route(failure: RpcFailure, address: str, route: Route) -> Failure:
+    """Like `translate`, and name the proxy in a failure that it may have caused."""
+    translated = translate(failure, address)
+    error = translated.error
+    if not route.source or not isinstance(error, errors.Unavailable) or _from_details(failure) is not None:
+        return translated
+    message = error.message
+    is_unreached = failure.code() is grpc.StatusCode.UNAVAILABLE and not translated.may_have_applied
+    if route.server is not None and is_unreached and not isinstance(error, TlsFailed):
+        cause = (failure.details() or "").rpartition("last error: ")[2]
+        message = f"{address} could not be reached through a proxy ({cause}). Check the proxy, or connect without it."
+    return replace(translated, error=type(error)(f"{message} {route.describe()}", details=error.details))
 
 
 def translate(failure: RpcFailure, address: str) -> Failure:
@@ -218,7 +241,7 @@ def _no_connection(text: str, address: str) -> Failure:
     if "refused" in words:
         error = errors.Unavailable(f"nothing listens at {address} (connection refused). {where}", details=details)
         return Failure(error, may_have_applied=False)
-    if "resolving" in words or "lookup" in words or "resolution" in words:
+    if "resolv" in words or "lookup" in words or "resolution" in words:
         host = address.rpartition(":")[0]
         error = errors.Unavailable(f"the host name {host} could not be resolved. {where}", details=details)
         return Failure(error, may_have_applied=False)

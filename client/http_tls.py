@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import codecs
+import contextlib
 import ssl
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
+from holdfast.client.trust import default_roots
 from holdfast.common.tls import client_context
 
 
@@ -15,8 +17,8 @@ def tls_context(config: ClientConfig, *, verify: bool = True) -> ssl.SSLContext:
     try:
         data = config.ca_data
         if config.ca_file is not None:
-            data = config.ca_file.read_bytes().removeprefix(codecs.BOM_UTF8).decode()
-        context = client_context(cadata=data if data or config.ca_file else None)
+            data = config.ca_file.read_bytes().removeprefix(codecs.BOM_UTF8).decode(errors="replace")
+        context = client_context(cadata=data or " ") if data or config.ca_file else default_context()
         if config.client_cert_file is not None:
             context.load_cert_chain(config.client_cert_file, config.client_key_file)
     except (OSError, ValueError) as problem:
@@ -26,4 +28,15 @@ def tls_context(config: ClientConfig, *, verify: bool = True) -> ssl.SSLContext:
         ) from None
     if not verify:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
+
+
+def default_context() -> ssl.SSLContext:
+    """Return a context that trusts the system's CAs and those of `default_roots`."""
+    context = client_context()
+    loaded = set(context.get_ca_certs(binary_form=True))
+    for certificate in default_roots():
+        with contextlib.suppress(OSError, ValueError):  # one damaged certificate must not disable the others
+            if (encoded := ssl.PEM_cert_to_DER_cert(certificate)) not in loaded:  # loading is slow
+                context.load_verify_locations(cadata=encoded)
     return context

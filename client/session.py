@@ -6,6 +6,7 @@ This module does no I/O. It describes attempts, and `sync.py` and `aio.py` execu
 from __future__ import annotations
 
 import dataclasses
+import enum
 import os
 import secrets
 import threading
@@ -15,7 +16,8 @@ from typing import Any, NamedTuple, Self
 
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig, checked_token
-from holdfast.client.grpc_errors import RpcFailure, needs_http1, translate
+from holdfast.client.grpc_errors import RpcFailure, has_selected_port, needs_http1, translate_with_route
+from holdfast.client.proxies import find_route
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession
 from holdfast.proto.errors import HoldfastError
 
@@ -80,6 +82,15 @@ class Hedging:
 CLIENT_ID_BYTES = 16
 
 _uniform = secrets.SystemRandom().uniform
+
+
+class Transport(enum.Enum):
+    """The kind of channel that an attempt uses."""
+
+    GRPC = enum.auto()
+    GRPC_WEB = enum.auto()
+    PORT_PROBE = enum.auto()
+    """Sends no call, but selects the port."""
 
 
 class Attempt(NamedTuple):
@@ -175,6 +186,12 @@ class ClientState:
         pairs = ("x-holdfast-token", self._token), ("x-holdfast-namespace", self.config.namespace)
         return tuple((name, value) for name, value in pairs if value)
 
+    def transport(self, address: str) -> Transport:
+        """Return the kind of channel for the next attempt at `address`."""
+        if self.config.needs_port(address):
+            return Transport.PORT_PROBE
+        return Transport.GRPC_WEB if address in self.http1_addresses else Transport.GRPC
+
     def begin(self, call: Call[Any], now: float) -> CallSession:
         """Start the session of one call at the monotonic time `now`, in seconds."""
         targets, first = self._targets, self._last_good
@@ -241,7 +258,7 @@ class CallSession:
         self._retries = retries
         self._request_id = request_id
         self._address = ""
-        self._uses_http1 = False
+        self._transport = Transport.GRPC
         self._tried: dict[str, str] = {}  # address -> error reason
 
     def attempt(self, now: float) -> Attempt:
@@ -252,7 +269,7 @@ class CallSession:
             self._add_tried_nodes(error)
             raise
         self._address = slot.address
-        self._uses_http1 = slot.address in self._state.http1_addresses
+        self._transport = self._state.transport(slot.address)
         self._tried.setdefault(slot.address, "")
         metadata = self._state.common_metadata
         is_record_expired = self._call.effect is not Effect.WRITE and slot.age_ms > REQUEST_AGE_S_MAX * 1000
@@ -285,10 +302,14 @@ class CallSession:
 
         The error's `details["asked"]` lists the nodes that were tried, in order, with each one's reason if they differ.
         """
-        if not self._uses_http1 and needs_http1(failure):
+        if self._transport is Transport.PORT_PROBE and has_selected_port(failure):
+            return 0.0
+        if self._transport is not Transport.GRPC_WEB and needs_http1(failure):
             self._state.http1_addresses.add(self._address)
             return 0.0  # the same attempt again, which is not a retry
-        translated = translate(failure, self._address)
+        config = self._state.config
+        address = config.locate(self._address)
+        translated = translate_with_route(failure, address, find_route(config.url(address), config.proxy_url))
         self._tried[self._address] = translated.error.reason
         try:
             return self._retries.failed(now, translated)

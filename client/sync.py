@@ -19,11 +19,11 @@ from holdfast.client.api import Kv, Logical
 from holdfast.client.calls import auth
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
-from holdfast.client.channels import credentials, options
+from holdfast.client.channels import channel_arguments, credentials
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent, LogicalResponse
-from holdfast.client.session import Attempt, ClientBase
+from holdfast.client.session import Attempt, ClientBase, Transport
 from holdfast.common.clock import elapsed_s
 
 if TYPE_CHECKING:
@@ -62,8 +62,8 @@ class Client(ClientBase):
         self._sleep = sleep
         self._credentials = credentials(self._state.config)
         self._lock = threading.Lock()
-        self._channels: dict[tuple[str, bool], grpc.Channel] = {}
-        self._methods: dict[tuple[str, bool, str], grpc.UnaryUnaryMultiCallable[Any, Any]] = {}
+        self._channels: dict[tuple[str, Transport], grpc.Channel] = {}
+        self._methods: dict[tuple[str, Transport, str], grpc.UnaryUnaryMultiCallable[Any, Any]] = {}
         self._closed = False
         self.kv = Kv(self._execute, self._watch)
         self.logical = Logical(self._execute)
@@ -203,7 +203,7 @@ class Client(ClientBase):
         )(call.request, metadata=attempt.metadata, wait_for_ready=False)
 
     def _method(self, address: str, call: Call[Any]) -> grpc.UnaryUnaryMultiCallable[Any, Any]:
-        key = (address, address in self._state.http1_addresses, call.method)
+        key = (address, self._state.transport(address), call.method)
         with self._lock:
             channel = self._connect(address)
             if key not in self._methods:
@@ -222,15 +222,17 @@ class Client(ClientBase):
         """Return the channel to an address. The caller must hold the lock."""
         if self._closed:
             raise RuntimeError("this client is closed; create a new one")
-        config, uses_http1 = self._state.config, address in self._state.http1_addresses
-        key = address, uses_http1
+        config = self._state.config
+        transport = self._state.transport(address)
+        key = address, transport
         if key not in self._channels:
-            if uses_http1:
-                from holdfast.client.web_channel import WebChannel
+            next_hop, options = channel_arguments(config, address)
+            if transport is not Transport.GRPC:
+                from holdfast.client.web_channel import CHANNELS
 
-                self._channels[key] = cast("grpc.Channel", WebChannel(config, address))
+                self._channels[key] = cast("grpc.Channel", CHANNELS[transport](config, address))
             elif config.uses_tls(address):
-                self._channels[key] = grpc.secure_channel(address, self._credentials, options(config, address))
+                self._channels[key] = grpc.secure_channel(next_hop, self._credentials, options)
             else:
-                self._channels[key] = grpc.insecure_channel(address, options(config, address))
+                self._channels[key] = grpc.insecure_channel(next_hop, options)
         return self._channels[key]

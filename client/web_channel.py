@@ -10,7 +10,6 @@ import base64
 import contextlib
 import http.client
 import math
-import os
 import selectors
 import socket
 import threading
@@ -24,11 +23,11 @@ from grpc.aio import AioRpcError, Metadata
 
 from holdfast.client.channels import ANSWER_BYTES_MAX, connect_timeout_ms
 from holdfast.client.config import ClientConfig
-from holdfast.client.grpc_errors import DETAILS_KEY, HTTP_STATUS_KEY
+from holdfast.client.dialer import Dialer
+from holdfast.client.grpc_errors import DETAILS_KEY, HTTP_STATUS_KEY, PORT_SELECTED_KEY
 from holdfast.client.http_tls import tls_context
-from holdfast.client.local_errors import LocalError
-from holdfast.common import proxy
-from holdfast.common.http import USER_AGENT, Connection, HttpError, UntrustedCertificate
+from holdfast.client.session import Transport
+from holdfast.common.http import USER_AGENT, HttpError, UntrustedCertificate
 
 IDLE_MAX, IDLE_S_MAX = 8, 4.0
 """The number of idle connections, and their timeout. It is below common proxies' timeouts, which start at 5 s."""
@@ -52,15 +51,10 @@ class WebChannel:
     """Keep-alive connections to one address. Thread-safe. The constructor raises LocalError."""
 
     def __init__(self, config: ClientConfig, address: str) -> None:
-        self._address = address
-        self._url = config.url(address)
+        self._address = config.locate(address)
         self._connect_timeout_s = connect_timeout_ms(config) / 1000
-        self._server_name = config.tls_server_name
         self._tls = tls_context(config) if config.uses_tls(address) else None
-        try:
-            self._proxy = proxy.from_environment(os.environ) if self._tls else None
-        except ValueError as error:
-            raise LocalError(f"HTTPS_PROXY or HTTP_PROXY: the {error}.") from None
+        self._dialer = Dialer(config, self._tls)
         self._lock = threading.RLock()  # the garbage collector may end a call in any thread
         self._idle: list[tuple[http.client.HTTPConnection, float]] = []
         self._calls: set[WebCall] = set()
@@ -114,12 +108,10 @@ class WebChannel:
                 if time.monotonic() - since_s < IDLE_S_MAX and not _is_readable(connection.sock):
                     return connection
                 connection.close()
-        with Connection(self._url, tls=self._tls, server_name=self._server_name, proxy=self._proxy) as opened:
-            opened.connect(min(timeout_s, self._connect_timeout_s))
-            connection = http.client.HTTPConnection(self._address)
-            connection.auto_open = 0  # it would reconnect without TLS
-            connection.default_port = 443 if self._tls else 80
-            connection.sock = opened.detach()
+        connection = http.client.HTTPConnection(self._address)
+        connection.auto_open = 0  # it would reconnect without TLS
+        connection.default_port = 443 if self._tls else 80
+        connection.sock = self._dialer.open_socket(self._address, min(timeout_s, self._connect_timeout_s))
         connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for name, value in _KEEPALIVE.items():
             if hasattr(socket, name):
@@ -136,6 +128,18 @@ class WebChannel:
                 connection.close()
             else:
                 self._idle.append((connection, time.monotonic()))
+
+
+class PortProbe(WebChannel):
+    """The channel of an address whose port is not selected. As an attempt, the probe has deadlines and retries."""
+
+    def acquire(self, call: WebCall, timeout_s: float) -> http.client.HTTPConnection:  # noqa: ARG002
+        """Select the port, and make the client repeat the attempt. Raises HttpError if neither port responds."""
+        self._dialer.select_port(self._address, min(timeout_s, self._connect_timeout_s))
+        raise _failure(StatusCode.UNAVAILABLE, "failed to connect: the port was unknown", (PORT_SELECTED_KEY, ""))
+
+
+CHANNELS = {Transport.GRPC_WEB: WebChannel, Transport.PORT_PROBE: PortProbe}
 
 
 class WebCall:

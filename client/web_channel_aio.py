@@ -9,15 +9,14 @@ from typing import Any
 
 from grpc import aio
 
-from holdfast.client.config import ClientConfig
 from holdfast.client.web_channel import WebCall, WebChannel
 
 
 class AsyncWebChannel:
     """The part of `grpc.aio.Channel` that the client uses."""
 
-    def __init__(self, config: ClientConfig, address: str) -> None:
-        self._channel = WebChannel(config, address)
+    def __init__(self, channel: WebChannel) -> None:
+        self._channel = channel
 
     def unary_stream(self, method: str, **codecs: Any) -> Callable[..., _Stream]:
         """Return the function that starts a server-streaming call."""

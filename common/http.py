@@ -27,13 +27,14 @@ from urllib3.connection import HTTPConnection
 from holdfast.common.network.connect import is_too_old, open_socket, tls_handshake, verifies_name
 from holdfast.common.network.errors import StepFailed
 from holdfast.common.network.resolver import SERVER_NAMES
-from holdfast.common.proxy import Proxy
+from holdfast.common.proxy import Proxy, ProxyServer
 from holdfast.common.tls import client_context, tls_reason
 
 USER_AGENT = "holdfast"
 
 _HEADER_BYTES_MAX = 256 * 1024
 _CHUNK_BYTES = 16 * 1024
+_X509_HAS_EXPIRED = 10
 _FAILURES = (OSError, ValueError, http.client.HTTPException, urllib3.exceptions.HTTPError)
 
 logging.getLogger("urllib3.connection").setLevel(logging.ERROR)  # its warnings quote URLs and malformed headers
@@ -52,6 +53,10 @@ class HttpError(ConnectionError):
 
 class UntrustedCertificate(HttpError):
     """The server's certificate failed verification. The message is OpenSSL's reason."""
+
+
+class ExpiredCertificate(UntrustedCertificate):
+    """The server's certificate has expired."""
 
 
 class TimedOut(HttpError):
@@ -112,10 +117,17 @@ class Connection:
 
     tls: for https; the system's CAs are trusted without it.
     server_name: the name to verify in the certificate, if not the URL's host.
-    proxy: used if it applies to the host."""
+    proxy: used if it applies to the host.
+    tunnel: whether plain HTTP also passes the proxy with CONNECT, as it must after `detach`."""
 
     def __init__(
-        self, url: str, *, tls: ssl.SSLContext | None = None, server_name: str = "", proxy: Proxy | None = None
+        self,
+        url: str,
+        *,
+        tls: ssl.SSLContext | None = None,
+        server_name: str = "",
+        proxy: Proxy | None = None,
+        tunnel: bool = False,
     ) -> None:
         with _translated():
             parts = urlsplit(url)
@@ -127,6 +139,7 @@ class Connection:
         self._tls = (tls or client_context()) if parts.scheme == "https" else None
         self._server_name = server_name or self._host.rstrip(".")
         self._proxy = None if proxy is None else proxy.server_for(parts.scheme, self._host)
+        self._tunnels = tunnel or self._tls is not None
         self._http: HTTPConnection | None = None
         self._socket: socket.socket | None = None
         self._used = False
@@ -190,7 +203,7 @@ class Connection:
         sent.update(headers or {})
         if body is not None:
             sent["Content-Length"] = str(len(body))
-        if self._proxy is not None and self._tls is None:
+        if self._proxy is not None and not self._tunnels:
             target = self._origin + target
             sent.update(self._proxy.headers)
         self._meter.start(limits.total_s, limits.idle_s)
@@ -241,22 +254,34 @@ class Connection:
         )
 
     def _establish(self, stream: socket.socket) -> HTTPConnection:
-        connection = self._http = _OverSocket(*self._next_hop)
+        connection = self._http = _OverSocket(self._host, self._port)
         connection.auto_open = 0  # it would reconnect without TLS
         connection.default_port = self._default_port  # type: ignore[misc]
         connection.response_class = self._meter.response  # type: ignore[assignment]
-        if self._proxy is not None and self._tls is not None:
-            connection.set_tunnel(self._host, self._port, dict(self._proxy.headers))
         connection.sock = stream
         self._opened_s = time.monotonic()
         self._address = stream.getpeername()[0]
         connection.connect()
+        if self._proxy is not None and self._tunnels:
+            self._open_tunnel(stream, self._proxy)
         if self._tls is not None:  # urllib3's HTTPSConnection would modify the context, which threads share
             connection.sock.settimeout(self._meter.timeout_s())
             with tls_handshake():
                 connection.sock = self._tls.wrap_socket(connection.sock, server_hostname=self._server_name)
         self._socket, self._used = connection.sock, False
         return connection
+
+    def _open_tunnel(self, stream: socket.socket, proxy: ProxyServer) -> None:
+        """Send CONNECT. The libraries report its status only in a message, together with the proxy's own text."""
+        host = f"[{self._host}]" if ":" in self._host else self._host.encode("idna").decode()
+        lines = [f"CONNECT {host}:{self._port} HTTP/1.1", f"Host: {host}:{self._port}"]
+        lines += [f"{name}: {value}" for name, value in proxy.headers.items()]
+        stream.sendall("".join(f"{line}\r\n" for line in (*lines, "")).encode())
+        with self._meter.response(stream, method="CONNECT") as response:
+            response.begin()
+        if not 200 <= response.status < 300:
+            advice = "its user name and password" if response.status == 407 else "that it allows and reaches the server"
+            raise HttpError(f"the proxy responded to CONNECT with status {response.status}; check {advice}")
 
     def _chunks(self, connection: HTTPConnection, body: bytes) -> Iterator[bytes]:
         """Split a request body, so that the deadline also holds for a server that reads slowly."""
@@ -267,7 +292,7 @@ class Connection:
     @contextlib.contextmanager
     def _closed_on_failure(self) -> Iterator[None]:
         try:
-            with _translated("" if self._proxy is None else ", using outbound_proxy"):
+            with _translated("" if self._proxy is None else ", using the proxy"):
                 yield
         except BaseException:
             self.close()
@@ -309,7 +334,8 @@ def translate(error: BaseException, suffix: str = "") -> HttpError:
     if isinstance(error, HttpError):
         return error
     if isinstance(error, ssl.SSLCertVerificationError):
-        return UntrustedCertificate(tls_reason(error))
+        has_expired = getattr(error, "verify_code", None) == _X509_HAS_EXPIRED
+        return (ExpiredCertificate if has_expired else UntrustedCertificate)(tls_reason(error))
     if isinstance(error, TimeoutError):
         return TimedOut(f"{error if isinstance(error, StepFailed) else 'timed out'}{suffix}")
     if reason := tls_reason(error):

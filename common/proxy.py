@@ -12,7 +12,7 @@ import os
 import re
 import socket
 from base64 import b64encode
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 from urllib.parse import unquote_to_bytes, urlsplit
@@ -38,6 +38,11 @@ class ProxyServer(NamedTuple):
     host: str
     port: int
     headers: Mapping[str, str]
+
+    @property
+    def address(self) -> str:
+        """The proxy as `host:port`."""
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 @dataclass(frozen=True)
@@ -65,12 +70,31 @@ class Proxy:
 
     def applies_to(self, host: str) -> bool:
         """Return whether requests to a host use the proxy. The host name is not resolved."""
-        host = host.lower().rstrip(".")
-        if (address := _address(host)) is not None:
-            networks = [network for entry in self.no_proxy if (network := _network(entry))]
-            return not is_local(address) and not any(address in network for network in networks)
-        domains = (entry.lower().lstrip(".") for entry in (*_LOCAL_NAMES, *self.no_proxy))
-        return host != "metadata" and not any(f".{host}".endswith(f".{domain}") for domain in domains)
+        return not is_exempt(host, self.no_proxy)
+
+
+def is_exempt(host: str, no_proxy: Sequence[str]) -> bool:
+    """Return whether a host is local, a metadata service, or matched by `no_proxy`."""
+    host = host.lower().rstrip(".")
+    if (address := _address(host)) is not None:
+        networks = [network for entry in no_proxy if (network := _network(entry))]
+        return is_local(address) or any(address in network for network in networks)
+    domains = (entry.lower().lstrip(".") for entry in (*_LOCAL_NAMES, *no_proxy))
+    return host == "metadata" or any(f".{host}".endswith(f".{domain}") for domain in domains)
+
+
+def parse_exclusions(text: str, port: int | None = None) -> tuple[str, ...] | None:
+    """Return the valid entries of `NO_PROXY` without their ports, or None if it excludes every host.
+
+    port: omits the entries for other ports."""
+    hosts = []
+    for entry in map(str.strip, text.split(",")):
+        if entry == "*":
+            return None
+        with_port = None if _network(entry) else re.fullmatch(r"(.*):(\d{1,5})", entry)
+        if with_port is None or port in (None, int(with_port[2])):
+            hosts.append((with_port[1] if with_port else entry).strip("*[]"))
+    return tuple(filter(_is_exclusion, hosts))
 
 
 def from_environment(environment: Mapping[str, str]) -> Proxy | None:
@@ -80,11 +104,10 @@ def from_environment(environment: Mapping[str, str]) -> Proxy | None:
     https, http, excluded = (
         (environment.get(name.upper()) or environment.get(name, "")).strip() for name in _STANDARD_VARIABLES[:3]
     )
-    entries = [entry.strip() for entry in excluded.split(",")]
-    if "*" in entries or not (https or http):
+    no_proxy = parse_exclusions(excluded)
+    if no_proxy is None or not (https or http):
         return None
-    hosts = (entry if _network(entry) else re.sub(r":\d+$", "", entry).strip("*[]") for entry in entries)
-    return Proxy(_with_defaults(https), tuple(filter(_is_exclusion, hosts)), _with_defaults(http))
+    return Proxy(_with_defaults(https), no_proxy, _with_defaults(http))
 
 
 def export(proxy: Proxy | None, environment: MutableMapping[str, str] = os.environ) -> None:

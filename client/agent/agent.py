@@ -31,6 +31,7 @@ from holdfast.client.agent.quiescence import Quiescence
 from holdfast.client.agent.secrets import Secrets
 from holdfast.client.agent.settings import AgentSettings, Sink, TemplateSettings
 from holdfast.client.agent.templates import AgentTemplate, FileWrite, Rendering, TemplateFailed
+from holdfast.client.agent.tls_files import TlsFiles
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
@@ -117,6 +118,7 @@ class Agent:
                 check_tls(settings.proxy.listeners)
         self._config = dataclasses.replace(config, wrap_ttl_s=0, token="" if self._login else config.token)
         self._client_config = self._config
+        self._tls_files = TlsFiles(config)
         try:
             self._client = Client(self._config)
         except LocalError as error:
@@ -246,6 +248,7 @@ class Agent:
             self._reload_requested = False
             with self._service_manager.reloading() if self._reported_status else contextlib.nullcontext():
                 self._read_certificates()
+        self._follow_tls_files()
         self._logging_in = True
         try:
             with self._allow_interrupt():
@@ -325,6 +328,23 @@ class Agent:
         except LocalError as error:
             log.error("the listeners keep their current certificates: %s", error.message)
 
+    def _follow_tls_files(self) -> None:
+        """Reconnect if the CA or the client certificate has changed. The token and the leases remain."""
+        try:
+            if (config := self._tls_files.reload(self._config)) is None:
+                return
+            if self._proxy is not None:
+                self._proxy.reconnect(config)
+            self._replace_client(config, self._client.token)
+        except LocalError as error:
+            log.error("connections to the cluster keep their current TLS files: %s", error.message)
+            return
+        self._config = config
+        self._needs_certificate = self._settings.skip_verify
+        if self._login is not None:
+            self._login.use(config)
+        log.info("reloaded the TLS files for the cluster")
+
     @contextlib.contextmanager
     def _pid_file(self) -> Any:
         if not self._settings.pid_file:
@@ -357,12 +377,12 @@ class Agent:
     def _ask_vault_mode(self, config: ClientConfig) -> bool | None:
         from holdfast.client.agent.vault_mode import ask_vault_mode
 
-        return ask_vault_mode(config, self._environment, verify=not self._settings.skip_verify)
+        return ask_vault_mode(config, verify=not self._settings.skip_verify)
 
     def _is_without_vault_mode(self, config: ClientConfig) -> bool:
         from holdfast.client.agent.vault_mode import is_without_vault_mode
 
-        return is_without_vault_mode(config, self._environment, verify=not self._settings.skip_verify)
+        return is_without_vault_mode(config, verify=not self._settings.skip_verify)
 
     def _select_cluster(self) -> None:
         """Switch to Vault Agent's reading of the connection settings, if it leads to a cluster in Vault mode."""
@@ -377,6 +397,7 @@ class Agent:
         log.info("using %s, which is in Vault mode, as Vault Agent would", ", ".join(config.targets))
         self._vault_mode = True
         self._config = dataclasses.replace(config, wrap_ttl_s=0, token=self._config.token)
+        self._tls_files = TlsFiles(config)
         self._replace_client(self._config, self._config.token)
         self._needs_certificate = self._settings.skip_verify
         if self._login is not None:

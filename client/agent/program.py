@@ -159,7 +159,7 @@ def run_template_command(one: TemplateSettings, environment: Mapping[str, str] |
 def connection_variables(config: ClientConfig, *, ca_directory: str, skip_verify: bool) -> dict[str, str]:
     """Return the variables with which a template's command reaches the agent's cluster. They include no token."""
     variables = {
-        "VAULT_ADDR": config.url(config.targets[0]),
+        "VAULT_ADDR": config.url(config.locate(config.targets[0])),
         "VAULT_CACERT": config.ca_file,
         "VAULT_CAPATH": ca_directory,
         "VAULT_CLIENT_CERT": config.client_cert_file,

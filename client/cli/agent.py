@@ -26,6 +26,7 @@ _VARIABLES = {
     "addresses": ("ADDR",),
     "ca_file": ("CACERT",),
     "ca_data": ("CACERT", "CACERT_BYTES", "CAPATH"),
+    "ca_directory": ("CACERT", "CACERT_BYTES", "CAPATH"),
     "client_cert_file": ("CLIENT_CERT",),
     "client_key_file": ("CLIENT_KEY",),
     "tls_server_name": ("TLS_SERVER_NAME",),
@@ -182,6 +183,7 @@ def _client_config(app: App, settings: AgentSettings, ignored: Collection[str] =
     }
     if settings.ca_directory and "ca_file" not in configured:
         configured["ca_data"] = read_ca_directory(Path(settings.ca_directory))
+        configured["ca_directory"] = Path(settings.ca_directory)
     flags = {name for name, value in app.settings.items() if value is not None}
     return app.config(**{name: value for name, value in configured.items() if name not in {*flags, *ignored}})
 

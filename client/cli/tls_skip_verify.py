@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-import socket
 import ssl
 from dataclasses import replace
+from typing import cast
 
 from holdfast.client.config import ClientConfig
+from holdfast.client.dialer import Dialer
 from holdfast.client.grpc_errors import expired
+from holdfast.client.proxies import find_route
+from holdfast.common.http import ExpiredCertificate
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import Unavailable
 
 WARNING = "TLS certificate verification is disabled: a man-in-the-middle can read the token."
-
-_HAS_EXPIRED = 10
-"""OpenSSL's X509_V_ERR_CERT_HAS_EXPIRED."""
 
 
 def trust_presented_certificate(config: ClientConfig) -> ClientConfig:
@@ -27,26 +27,37 @@ def trust_presented_certificate(config: ClientConfig) -> ClientConfig:
     if not any(map(config.uses_tls, config.targets)):
         return config
     for target in filter(config.uses_tls, config.targets):
-        host, _, port = target.rpartition(":")
-        address = (host.strip("[]"), int(port))
         try:
-            certificate = ssl.get_server_certificate(address, timeout=config.timeout_s)
-            name = _name(certificate, address, config.timeout_s)
-        except (OSError, ValueError) as error:
-            if isinstance(error, ssl.SSLCertVerificationError) and error.verify_code == _HAS_EXPIRED:
-                failure = expired(target)
+            certificate = _fetch_certificate(config, target)
+            name = _name(certificate, config, target)
+        except ExpiredCertificate:
+            failure = expired(target)
+            continue
+        except (OSError, ValueError):
             continue
         return replace(config, addresses=target, ca_file=None, ca_data=certificate, tls_server_name=name)
-    raise failure or Unavailable(
-        f"no TLS certificate was received from {', '.join(config.targets)}. Is the node running?"
-    )
+    route = find_route(config.url(target), config.proxy_url)
+    message = f"no TLS certificate was received from {', '.join(config.targets)}. Is the node running?"
+    raise failure or Unavailable(f"{message} {route.describe()}".rstrip())
 
 
-def _name(certificate: str, where: tuple[str, int], timeout_s: float) -> str:
+def _connect(config: ClientConfig, target: str, context: ssl.SSLContext) -> ssl.SSLSocket:
+    return cast("ssl.SSLSocket", Dialer(config, context).open_socket(target, config.timeout_s))
+
+
+def _fetch_certificate(config: ClientConfig, target: str) -> str:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    with _connect(config, target, context) as encrypted:
+        return ssl.DER_cert_to_PEM_cert(encrypted.getpeercert(binary_form=True) or b"")
+
+
+def _name(certificate: str, config: ClientConfig, target: str) -> str:
     """Return the certificate's first subject alternative name. `ssl` parses only certificates that it trusts."""
     context = client_context(cadata=certificate)
     context.check_hostname = False
-    with socket.create_connection(where, timeout_s) as plain, context.wrap_socket(plain) as encrypted:
+    with _connect(config, target, context) as encrypted:
         peer = encrypted.getpeercert() or {}
     names = [str(named[1]) for named in peer.get("subjectAltName", ())]
     return names[0] if names else ""

@@ -11,6 +11,7 @@ from typing import IO, Any, Self, TypeVar
 from urllib.parse import urlsplit
 
 from holdfast.client.local_errors import LocalError
+from holdfast.client.proxies import find_route
 from holdfast.common import http, json_codec
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 
@@ -51,6 +52,7 @@ class JsonApi:
         headers: Mapping[str, str],
         *,
         tls: ssl.SSLContext | None = None,
+        proxy_url: str = "",
         sleep: Callable[[float], None] = time.sleep,
         clock: Callable[[], float] = time.monotonic,
         on_progress: Callable[[str], None] = lambda _: None,
@@ -68,6 +70,7 @@ class JsonApi:
         self._base = place.path.rstrip("/")
         self._headers = dict(headers)
         self._tls = tls
+        self._proxy = find_route(self.address, proxy_url).proxy
         self._sleep, self._clock, self._on_progress = sleep, clock, on_progress
         self._own = threading.local()
         self._connections: list[http.Connection] = []
@@ -128,7 +131,7 @@ class JsonApi:
         """Return the status, the body and Retry-After in seconds; without a response, status 0 and the reason."""
         connection: http.Connection | None = getattr(self._own, "connection", None)
         if connection is None:
-            connection = self._own.connection = http.Connection(self.address, tls=self._tls)
+            connection = self._own.connection = http.Connection(self.address, tls=self._tls, proxy=self._proxy)
             self._connections.append(connection)
         limits = http.Limits(REQUEST_S_MAX, ANSWER_BYTES_MAX, SILENCE_S_MAX)
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.client.upgrade import access_checks, checks
+from holdfast.client.upgrade import access_checks, checks, client_checks
 from holdfast.client.upgrade.access_checks import in_vault_mode
 
 
@@ -76,6 +76,12 @@ CHANGES: Mapping[str, Sequence[Change]] = {
             checks.settings("proxy_variables"),
             "HTTPS_PROXY, HTTP_PROXY and NO_PROXY now take effect: check the environment of the node's service.",
         ),
+        Change(
+            "proxies and CAs of clients",
+            client_checks.client_variables,
+            "Check the environment of agents and applications too. To connect directly, add the cluster to NO_PROXY.",
+        ),
+        Change("VAULT_ADDR without a port", _CLIENTS),
         Change("names and timeouts", _DEPLOYMENT),
         Change("sys/capabilities", _CLIENTS),
         Change(

@@ -1,7 +1,7 @@
 """Forwards requests to the cluster's nodes over HTTPS, with failover and with retries while there is no leader.
 
 Writes are idempotent, as in the client: all attempts carry the same request ID. Only the connection setup comes from
-`common/http.py`, because a proxy passes headers on unchanged and streams responses of unlimited size and duration.
+`dialer.py`, because a proxy passes headers on unchanged and streams responses of unlimited size and duration.
 """
 
 from __future__ import annotations
@@ -19,11 +19,12 @@ from dataclasses import dataclass
 
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.config import ClientConfig
+from holdfast.client.dialer import Dialer
 from holdfast.client.http_tls import tls_context
 from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.client.session import RequestIds
 from holdfast.common.clock import elapsed_s
-from holdfast.common.http import Connection, TimedOut, UntrustedCertificate, translate
+from holdfast.common.http import TimedOut, UntrustedCertificate, translate
 
 WHOLE_BYTES_MAX = 8 * 1024 * 1024
 """A response other than JSON is streamed if it is larger, or of unknown size."""
@@ -126,11 +127,12 @@ class Nodes:
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._targets = config.targets
-        self._url = config.url
-        self._name = config.tls_server_name
+        self._locate = config.locate
+        self._verify = verify
         self._patience_s = min(config.timeout_s, REQUEST_AGE_S_MAX)
         self._silence_s = config.attempt_timeout_s
         self._tls = tls_context(config, verify=verify)
+        self._dialer = Dialer(config, self._tls)
         self._clock = clock
         self._sleep = sleep
         self._first = 0
@@ -171,6 +173,12 @@ class Nodes:
             break
         raise Unreachable(f"no node is available: {why}")
 
+    def reconnect(self, config: ClientConfig) -> None:
+        """Load the TLS files again. Requests in progress keep their connections. Raises LocalError."""
+        self._tls = tls_context(config, verify=self._verify)
+        self._dialer = Dialer(config, self._tls)
+        self.close()
+
     def close(self) -> None:
         """Close the idle connections."""
         with self._lock:
@@ -208,10 +216,9 @@ class Nodes:
         return ProxyResponse(response.status, found, body)
 
     def _connect(self, target: str, timeout_s: float) -> http.client.HTTPSConnection:
-        connection = http.client.HTTPSConnection(target, context=self._tls)
-        setup = Connection(self._url(target), tls=self._tls, server_name=self._name)
-        setup.connect(timeout_s)
-        connection.sock = setup.detach()
+        stream = self._dialer.open_socket(target, timeout_s)
+        connection = http.client.HTTPSConnection(self._locate(target), context=self._tls)
+        connection.sock = stream
         return connection
 
     def _taken(self, target: str) -> http.client.HTTPSConnection | None:
@@ -228,7 +235,8 @@ class Nodes:
     def _release(self, target: str, connection: http.client.HTTPSConnection, *, closes: bool) -> None:
         with self._lock:
             idle = self._idle.setdefault(target, [])
-            if connection.sock is not None and not closes and len(idle) < IDLE_MAX:
+            is_current = getattr(connection.sock, "context", self._tls) is self._tls
+            if connection.sock is not None and is_current and not closes and len(idle) < IDLE_MAX:
                 idle.append(_Idle(connection, self._clock()))
                 return
         connection.close()

@@ -94,6 +94,10 @@ class Proxy:
         for listener in self._listeners:
             listener.reload()
 
+    def reconnect(self, config: ClientConfig) -> None:
+        """Connect to the nodes with these TLS files from now on. Raises LocalError."""
+        self._nodes.reconnect(config)
+
     def close(self) -> None:
         """Stop listening and drop the cache. Cached leases stay valid in the cluster until they expire."""
         closing = [threading.Thread(target=listener.close) for listener in self._listeners]

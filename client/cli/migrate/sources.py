@@ -42,7 +42,8 @@ def vault_api(app: App, address: str, on_progress: Callable[[str], None]) -> Jso
     if getenv("SKIP_VERIFY").lower() in ("1", "t", "true"):
         app.caution("TLS verification of the source is disabled: a man-in-the-middle can read its secrets.")
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
-    return JsonApi(address, headers, tls=tls, on_progress=on_progress)
+    proxy_url = getenv("PROXY_ADDR") or getenv("HTTP_PROXY")
+    return JsonApi(address, headers, tls=tls, proxy_url=proxy_url, on_progress=on_progress)
 
 
 @contextmanager

@@ -21,4 +21,4 @@ from holdfast.client.config import ClientConfig
 )
 def test_connect_timeout(monkeypatch: pytest.MonkeyPatch, settings: dict[str, Any], expected_ms: int) -> None:
     monkeypatch.setattr(channels, "CONNECT_TIMEOUT_MS", CONNECT_TIMEOUT_MS)  # conftest.py has raised it
-    assert dict(channels.options(ClientConfig(**settings), "a:1"))["grpc.min_reconnect_backoff_ms"] == expected_ms
+    assert dict(channels.options(ClientConfig(**settings)))["grpc.min_reconnect_backoff_ms"] == expected_ms

@@ -1,0 +1,62 @@
+"""Which proxy the variables select, and which of them the upgrade check reports."""
+
+import os
+from unittest import mock
+
+import pytest
+
+from holdfast.client.proxies import find_route
+from holdfast.client.upgrade.client_checks import client_variables
+
+URL = "https://vault.corp.invalid:8200"
+PROXY = "http://user:secret@proxy.invalid:3128"
+
+
+@pytest.mark.parametrize(
+    ("url", "names", "expected"),
+    [
+        (URL, "HTTP_PROXY http_proxy ALL_PROXY", ""),
+        (URL, "https_proxy HTTPS_PROXY", "HTTPS_PROXY"),
+        (URL, "grpc_proxy HTTPS_PROXY", "grpc_proxy"),
+        ("http://vault.invalid:8200", "HTTPS_PROXY https_proxy", ""),
+        ("http://vault.invalid:8200", "HTTPS_PROXY http_proxy", "http_proxy"),
+    ],
+)
+def test_scheme_selects_the_variable(url: str, names: str, expected: str) -> None:
+    route = find_route(url, "", dict.fromkeys(names.split(), PROXY))
+    assert route.source == expected
+    assert bool(route.server) == bool(expected)
+    assert "secret" not in route.describe()
+
+
+@pytest.mark.parametrize("entry", ["*", "CORP.invalid", ".corp.invalid", "*.corp.invalid", "a, corp.invalid:8200"])
+def test_exclusion_applies_unless_the_proxy_is_explicit(entry: str) -> None:
+    environment = {"HTTPS_PROXY": PROXY, "NO_PROXY": entry}
+    assert find_route(URL, "", environment).server is None
+    assert find_route(URL, "other.invalid", environment).server.address == "other.invalid:80"
+
+
+@pytest.mark.parametrize("entry", ["orp.invalid", "corp.invalid:443", ".vault.corp.invalid", "10.0.0.0/8"])
+def test_exclusion_of_other_servers_does_not_apply(entry: str) -> None:
+    assert find_route(URL, "", {"HTTPS_PROXY": PROXY, "NO_PROXY": entry}).server
+
+
+@pytest.mark.parametrize("host", ["localhost", "127.0.0.2", "[::1]", "169.254.169.254", "metadata.google.internal"])
+def test_local_hosts_never_use_a_proxy(host: str) -> None:
+    assert find_route(f"https://{host}:8200", PROXY, {"HTTPS_PROXY": PROXY}).server is None
+
+
+def test_unusable_url_is_ignored_and_named() -> None:
+    unusable = "socks5://user:secret@proxy.invalid:1"
+    route = find_route(URL, "", {"HTTPS_PROXY": unusable})
+    assert route.server is None
+    assert "HTTPS_PROXY is ignored" in route.describe()
+    assert find_route(URL, "", {"HTTPS_PROXY": PROXY, "HTTP_PROXY": unusable}).server
+
+
+@pytest.mark.parametrize("name", ["HTTPS_PROXY", "http_proxy", "NO_PROXY", "VAULT_PROXY_ADDR", "SSL_CERT_FILE"])
+def test_upgrade_check_names_a_variable_without_its_value(name: str) -> None:
+    with mock.patch.dict(os.environ, {name: PROXY, "HTTP_PROXY": ""}, clear=True):
+        (finding,) = client_variables(mock.Mock())
+    assert name in finding
+    assert "secret" not in finding
