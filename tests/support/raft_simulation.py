@@ -143,14 +143,19 @@ class SimulationRun:
     def _lose_a_minority(self) -> None:
         """Kill some nodes permanently, leaving a voting majority in every membership that may be in force.
 
-        A node whose disk no leader has reached yet cannot vote (cluster/raft/DESIGN.md, "Replaced disks").
+        A node whose disk no leader has reached yet cannot vote (cluster/raft/DESIGN.md, "Replaced disks" and
+        "Histories"), even if it voted in the founding.
         """
         world = self.world
         voter_sets: set[tuple[str, ...]] = set()
         for process in world.processes.values():
             configurations = process.machine.log.configurations
             voter_sets |= {configurations.voters, configurations.previous.voters}
-        unreached = {node_id for node_id, process in world.processes.items() if not process.machine.log.log_complete}
+        unreached = {
+            node_id
+            for node_id, process in world.processes.items()
+            if not process.machine.log.log_complete or process.machine.history_guard.is_blank
+        }
         gone: set[str] = set()
         for node_id in world.random.sample(sorted(world.processes), len(world.processes)):
             dead = gone | {node_id}
