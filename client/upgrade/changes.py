@@ -33,6 +33,7 @@ PRECONDITIONS = (
 CHANGES: Mapping[str, Sequence[Change]] = {
     "0.5.0": (
         Change("credentials of other namespaces", _CLIENTS),
+        Change("initialization with a seal", _CLIENTS),
         Change(
             "external groups",
             access_checks.logins_without_groups,
