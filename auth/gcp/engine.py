@@ -51,7 +51,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import InvalidArgument
@@ -189,7 +189,7 @@ class GcpMethod:
     @property
     def inventory(self) -> Inventory:
         """The roles."""
-        return Inventory(StoredObjects("role/", Role, stored_at="roles/"))
+        return Inventory(StoredObjects("role/", Role, stored_at="roles/", rebuild=_role_from_response))
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report insecure settings, and stored roles that would fail validation if they were written now."""
@@ -410,6 +410,13 @@ async def _finish(ctx: HandlerContext, view: StorageView, role: Role) -> Role:
     if "" in (*role.bound_projects, *role.bound_service_accounts):  # there it would match a JWT without that claim
         (await view.feature_level()).require(FeatureLevel.V0_4, "an empty project or service account")
     return msgspec.structs.replace(role, role_id=role.role_id or ctx.random_bytes(16).hex())
+
+
+def _role_from_response(kind: type[Role], data: Mapping[str, Any]) -> Role:
+    labels = data.get("bound_labels")
+    if isinstance(labels, Mapping):
+        labels = [f"{key}:{value}" for key, value in labels.items()]
+    return from_response(kind, {**data, "bound_labels": labels})
 
 
 class _Roles(Roles[Role]):

@@ -28,6 +28,8 @@ _TERRAFORM = "your Terraform configuration"
 PRECONDITIONS = (
     Change("members", checks.members, "A rolling upgrade needs three unsealed voters.", is_required=True),
     Change("configuration", checks.configuration, "The new release would not start: correct the configuration."),
+    Change("extras", checks.extras, "Install the new release from the `full` lock, or add these extras."),
+    Change("stored objects", checks.stored_objects, "The new release's diagnose reports these: correct them first."),
 )
 
 CHANGES: Mapping[str, Sequence[Change]] = {
@@ -103,6 +105,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("new performance secondaries", "your provisioning scripts"),
         Change("TTLs on followers", "each node's configuration"),
         Change("unready nodes", _DEPLOYMENT),
+        Change("drivers, plugins and HSMs", _CLIENTS),
         Change("member checks", _DEPLOYMENT),
         Change("deleted transit keys", _CLIENTS),
     ),
@@ -142,7 +145,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("rotators", checks.rotators, "After the upgrade, request the rotation of secrets with a key again."),
         Change("changing a secret's key", _CLIENTS),
         Change("HTTP in Vault mode", _CLIENTS),
-        Change("cert logins", "the certificate chains of your clients"),
+        Change("cert logins", "the intermediate CAs that your clients send"),
         Change("Azure updates", _CLIENTS),
     ),
     "0.3.0": (

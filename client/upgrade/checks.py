@@ -13,7 +13,7 @@ from holdfast.proto.errors import HoldfastError
 
 
 class Outage(NamedTuple):
-    """A finding because of which a node would stop serving."""
+    """A finding because of which a node or a mount would stop serving."""
 
     text: str
 
@@ -54,6 +54,21 @@ def configuration(survey: Survey) -> Findings:
     address = survey.node.get("cluster_address")
     if address and all(peer.cluster_address != address for peer in survey.client.raft.list_peers().peers):
         survey.gaps.append(f"this node's peers: the cluster at -address has no member at {address}")
+
+
+def extras(survey: Survey) -> Findings:
+    """Find the settings and the objects that need an extra which the node's new installation lacks."""
+    yield from map(Outage, settings("missing_libraries")(survey))
+    review = survey.review_libraries()
+    survey.gaps += review["unknown"]
+    yield from map(Outage, review["missing"])
+
+
+def stored_objects(survey: Survey) -> Findings:
+    """Find what this release's `diagnose` would report, and the running release does not."""
+    if findings := survey.review_objects()["findings"]:
+        known = {(one["path"], one["problem"]) for one in survey.read("sys/diagnostics").get("findings", ())}
+        yield from (f"{path}: {problem}" for path, problem in findings if (path, problem) not in known)
 
 
 def _valid_node(survey: Survey) -> dict[str, Any]:

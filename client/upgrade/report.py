@@ -6,7 +6,7 @@ import re
 from dataclasses import dataclass, field
 
 from holdfast.client.upgrade.changes import CHANGES, PRECONDITIONS, SUPPORTED_LEVELS, Change
-from holdfast.client.upgrade.checks import Outage, configuration
+from holdfast.client.upgrade.checks import Outage, configuration, extras
 from holdfast.client.upgrade.survey import Survey
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unimplemented
 
@@ -72,7 +72,7 @@ def _minor(version: str) -> tuple[int, ...]:
 
 
 def _run(change: Change, survey: Survey) -> Result:
-    is_requested = change.check is configuration and survey.config is not None
+    is_requested = change.check in (configuration, extras) and survey.config is not None
     result = Result(change.area, change.advice, change.is_required or is_requested)
     if isinstance(change.check, str):
         result.not_checked.append(change.check)

@@ -34,6 +34,7 @@ class Survey:
         self._review = review
         self._responses: dict[str, dict[str, Any] | HoldfastError] = {}
         self._policy_review: dict[str, Any] | None = None
+        self._object_review: dict[str, Any] | None = None
 
     def read(self, path: str) -> dict[str, Any]:
         """Return a path's data, or nothing if it is missing or unreadable. A path that ends in "/" is listed."""
@@ -83,12 +84,7 @@ class Survey:
 
     def review_policies(self) -> dict[str, Any]:
         """Return the review of all policies. Raises HoldfastError."""
-        policies = [
-            (namespace, path.removeprefix(f"{namespace}sys/policies/acl/"), data["policy"])
-            for namespace in self.namespaces()
-            for path, data in self.objects(f"{namespace}sys/policies/acl/")
-            if data.get("policy")
-        ]
+        policies = self._policies()
         mounts = [
             (mount.namespace, mount.path.removeprefix(mount.namespace), mount.type)
             for mount in self.mounts()
@@ -97,6 +93,52 @@ class Survey:
         if self._policy_review is None:  # the reads above are repeated, so that each check reports their gaps
             self._policy_review = self._review(["policies"], {"policies": policies, "mounts": mounts})
         return self._policy_review
+
+    def review_objects(self) -> dict[str, Any]:
+        """Return the review of the mounts' objects and of the policies. Raises HoldfastError."""
+        document = {"mounts": self._describe_mounts(), "policies": self._policies()}
+        objects = {path: self._read_all(path) for path in self._object_paths}
+        if self._object_review is None:
+            self._object_review = self._review(["objects"], {**document, "objects": objects})
+        return self._object_review
+
+    def review_libraries(self) -> dict[str, Any]:
+        """Like `review_objects`, but keep only the gaps that could hide a missing library."""
+        earlier = len(self.gaps)
+        review = self.review_objects()
+        del self.gaps[earlier:]
+        self._describe_mounts()
+        for path, needs_library in self._object_paths.items():
+            if needs_library:
+                self._read_all(path)
+        return review
+
+    @cached_property
+    def _object_paths(self) -> dict[str, bool]:
+        return self._review(["paths"], self._describe_mounts())
+
+    def _read_all(self, path: str) -> dict[str, dict[str, Any]]:
+        objects = self.objects(path) if path.endswith("/") else [(path, self.read(path))]
+        return {name: data for name, data in objects if data}
+
+    def _describe_mounts(self) -> list[dict[str, Any]]:
+        return [
+            {
+                "path": mount.path,
+                "type": mount.type,
+                "options": {"version": "1"} if is_kv_v1(mount) else {},
+                "accessor": mount.entry.get("accessor", ""),
+            }
+            for mount in self.mounts()
+        ]
+
+    def _policies(self) -> list[tuple[str, str, str]]:
+        return [
+            (namespace, path.removeprefix(f"{namespace}sys/policies/acl/"), data["policy"])
+            for namespace in self.namespaces()
+            for path, data in self.objects(f"{namespace}sys/policies/acl/")
+            if data.get("policy")
+        ]
 
 
 def is_kv_v1(mount: Mount) -> bool:

@@ -14,6 +14,9 @@ from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections
 from holdfast.engines.database.records import CONFIG, STATIC, Binary, Config, StaticRole, find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
+_OMITTED = "omitted"
+"""Replaces a required secret that a read does not return."""
+
 
 async def diagnose_mount(connections: Connections, view: StorageView) -> AsyncIterator[Finding]:
     """Yield the findings of one mount."""
@@ -50,7 +53,7 @@ def _connection_from_response(_kind: object, data: Mapping[str, Any]) -> Config:
     details = data["connection_details"]
     settings = {key: value for key, value in details.items() if key not in Config.__struct_fields__}
     attributes = {key: value for key, value in details.items() if value and key not in settings}
-    return msgspec.structs.replace(Config(plugin_name=name, settings=settings), **attributes)
+    return msgspec.structs.replace(Config(plugin_name=name, password=_OMITTED, settings=settings), **attributes)
 
 
 INVENTORY = Inventory(

@@ -29,3 +29,23 @@ def policies() -> None:
     from holdfast.server.upgrade.policies import review_policies
 
     click.echo(json.dumps(review_policies(**json.load(sys.stdin))))
+
+
+@upgrade_review.command()
+def paths() -> None:
+    """List the paths of the mounts' objects that this release can review."""
+    from holdfast.server.upgrade.objects import list_paths
+
+    click.echo(json.dumps(list_paths(json.load(sys.stdin))))
+
+
+@upgrade_review.command()
+def objects() -> None:
+    """Load the objects, and run this release's checks on them."""
+    import asyncio
+
+    import msgspec
+
+    from holdfast.server.upgrade.objects import review_objects
+
+    click.echo(json.dumps(msgspec.to_builtins(asyncio.run(review_objects(**json.load(sys.stdin))))))

@@ -13,6 +13,7 @@ from holdfast.core.plugin.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
 from holdfast.server import audit_settings, config_file, preflight, vault_config
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
+from holdfast.server.requirements.configured import find_missing_libraries
 
 _DEFAULT_TTL_S = 768 * 3600
 
@@ -36,6 +37,7 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
         "node_id": config.node_id,
         "cluster_address": config.cluster.advertise,
         "audit": _audit_problems(config, file, devices),
+        "missing_libraries": [f"{setting}: {unmet.problem}" for setting, unmet in find_missing_libraries(config)],
         "proxy_variables": ["vault_mode"] if config.vault_mode and config.outbound_proxy is None else [],
         **settings,
     }

@@ -21,7 +21,7 @@ from holdfast.client.upgrade.survey import Survey
 _EXIT_CODES = {"pass": 0, "fail": 1, "incomplete": 2}
 _CONCLUSIONS = {
     "pass": "Nothing that was checked would stop a node from serving.",
-    "fail": "Do not upgrade yet: a node would stop serving.",
+    "fail": "Do not upgrade yet: a node or a mount would stop serving.",
     "incomplete": "A required check is incomplete, so a node might stop serving.",
 }
 
@@ -35,7 +35,7 @@ def upgrade_check(app: App, config: str | None) -> None:
     Names the objects that each behaviour change affects, in all namespaces, and lists what could not be checked. It
     changes nothing. Run it from the new installation on each node, with the node's user and environment.
 
-    The exit code is 1 if a node would stop serving, 2 if that could not be checked, and otherwise 0.
+    The exit code is 1 if a node or a mount would stop serving, 2 if that could not be checked, and otherwise 0.
 
     \b
     Example:

@@ -1,6 +1,7 @@
 """`holdfast operator upgrade-check` against the nodes of earlier releases."""
 
 import json
+import os
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +13,7 @@ from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.sync import Client
+from holdfast.client.upgrade.changes import PRECONDITIONS
 
 pytestmark = pytest.mark.slow
 
@@ -52,6 +54,7 @@ AFFECTED = {
     "PostgreSQL connections": "a/config/db: sslkeylogfile",
     "empty constraints": "auth/jwt/role/any",
     "lists from the web UI": "auth/token/roles/ui",
+    "stored objects": "a/config/db",
     "role quotas": "sys/quotas/rate-limit/app",
     "cloud logins": "auth/aws/config/client",
     "auth configurations": "auth/aws/",
@@ -114,6 +117,14 @@ AFFECTED_IN_VAULT_MODE = {
 }
 
 
+@pytest.fixture(autouse=True)
+def without_host_variables(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The check would report the host's proxy and CA variables."""
+    for name in list(os.environ):
+        if any(word in name.upper() for word in ("PROXY", "SSL_", "CA_BUNDLE")):
+            monkeypatch.delenv(name)
+
+
 def write_logins(client: Client) -> None:
     client.logical.write("sys/namespaces/apps", {})
     for path, data in LOGINS.items():
@@ -170,9 +181,10 @@ def test_check_of_0_3_0_names_the_affected_objects_and_predicts_the_audit_device
         assert "secret/data/upgraded" not in (node.data_dir / "state/audit").read_text()
         mount = {"type": "kv", "force_no_cache": True, "plugin_version": "latest"}
         assert len(client.logical.write("sys/mounts/ignored", mount).warnings) == 2
-        assert set(check(running)) == {"members", "configuration"}
+        assert set(check(running)) == {change.area for change in PRECONDITIONS}
 
 
+@pytest.mark.exhaustive
 def test_check_of_0_4_0_reports_denied_reads_and_an_invalid_configuration(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -242,4 +254,30 @@ def test_check_of_0_5_0_names_the_affected_roles_and_policies_until_the_upgrade(
         install(node, None)
         running.restart([node])
         eventually(lambda: client.kv.put("upgraded", {"a": "b"}), "the upgraded node serves")
-        assert set(check(running)) == {"members", "configuration"}
+        assert set(check(running)) == {change.area for change in PRECONDITIONS}
+
+
+def test_missing_extra_fails_the_check_and_a_denied_read_leaves_it_incomplete(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.5.0")) as running, running.client() as client:
+        (node,) = running.cluster.nodes
+        client.logical.write("sys/namespaces/team", {})
+        client.logical.write("team/sys/mounts/sql", {"type": "database"})
+        client.logical.write("team/sql/config/db", DATABASE | {"connection_url": "postgresql://127.0.0.1:1/a"})
+        policy = 'path "*" { capabilities = ["read", "list", "sudo"] }'
+        for denied in ("team/sql/config/db", "sys/policies/acl/default"):
+            policy += f' path "{denied}" {{ capabilities = ["deny"] }}'
+        client.logical.write("sys/policies/acl/most", {"policy": policy})
+        token = client.logical.write("auth/token/create", {"policies": ["most"]}).auth["client_token"]
+        gaps = check(running, f"-config={node.config_file}", code=2, HOLDFAST_TOKEN=token)["extras"]["not_checked"]
+        assert [gap.partition(":")[0] for gap in gaps] == ["team/sql/config/db"]
+
+        for module in ("psycopg", "boto3", "ldap3"):
+            (tmp_path / f"{module}.py").write_text("raise ImportError")
+        monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+        configure(node, snapshots={"target": "s3://backups/a", "interval": "1h"})
+        assert check(running, f"-config={node.config_file}", code=1)["extras"]["outages"] == [
+            f"{node.config_file}: snapshots.target: boto3 of the extra `aws` cannot be imported",
+            "team/sql/config/db: psycopg of the extra `databases` cannot be imported",
+        ]

@@ -78,6 +78,7 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
     devices["vault/"] = {"type": "file", "options": {"path": f"{tmp_path}/b.log", "elide_list_responses": "true"}}
     assert review_node(file, devices) == {
         "errors": [],
+        "missing_libraries": [],
         "node_id": "n1",
         "cluster_address": "127.0.0.1:2",
         "audit": {"file/": "", "vault/": ""},
