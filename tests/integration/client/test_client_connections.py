@@ -87,8 +87,8 @@ def read_with_grpc_web(config: ClientConfig) -> None:
 
 
 def watch(config: ClientConfig) -> None:
-    with Client(config) as client, client.kv.watch(["app"]) as events:
-        assert next(iter(events))
+    with Client(config) as client, client.kv.watch(["app"]) as changes:
+        assert next(changes.events())
 
 
 def forward(config: ClientConfig) -> None:
