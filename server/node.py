@@ -116,6 +116,7 @@ from holdfast.server.process import DataFolder
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
+from holdfast.server.replication.status import primary_health
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.requirements.host import Host
 from holdfast.server.requirements.members import MemberRequirements
@@ -836,6 +837,7 @@ class Node:
             performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
             drill=self._replication.in_drill(),
             clock_skew_ms=self._clock_sync.skew_ms(self._config.node_id),
+            primary=primary_health(self._replication),
             round_trip_ms=self._clock_sync.round_trip_ms,
         )
 

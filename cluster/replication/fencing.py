@@ -35,6 +35,9 @@ A primary starts such an operation only if every secondary confirmed contact wit
 promotion waits long enough for an operation that started at the last moment to end.
 """
 
+SUSPECT_AFTER_S = 5.0
+"""How long a secondary, which reports every second, is silent before clients are told to look for a newer primary."""
+
 _SEE_STATUS = (
     "see `holdfast operator replication status`, on both sides. The holders of the unseal keys can lift the fence:"
     " see `holdfast operator replication stop-writes-after -help`"
@@ -89,6 +92,13 @@ class Fence:
         if self._state_tracker.closed:
             raise Unavailable("this cluster is a DR secondary, and does not change external systems: use the primary")
         self._check(lease_fraction=0.5)
+
+    def may_be_replaced(self) -> bool:
+        """Return whether a secondary of this primary is silent, as a promoted one is. It needs no limit to be set."""
+        replication_state = self._state_tracker.current
+        if replication_state is None or replication_state.role is not Role.PRIMARY:
+            return False
+        return any(self._silent_s(secondary) > SUSPECT_AFTER_S for secondary in _promotable(replication_state))
 
     def alone_s(self) -> float:
         """Return how many seconds the most up-to-date secondary may be behind this primary; infinity if none has

@@ -42,6 +42,15 @@ READY_STATES = (*SERVING_STATES, HealthState.DR_SECONDARY)
 """The states in which a node does what its role requires."""
 
 
+class PrimaryHealth(msgspec.Struct, frozen=True, kw_only=True):
+    """What clients and load balancers need to leave a replaced primary. Every node hears the secondaries' reports."""
+
+    epochs: list[str]
+    """The IDs of the latest epochs; the last is the current one."""
+    may_be_replaced: bool
+    fenced: bool
+
+
 class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     """A node's health. leader_id: empty if unknown. dr_mode, performance_mode: the cluster's replication modes."""
 
@@ -59,6 +68,8 @@ class HealthReport(msgspec.Struct, frozen=True, kw_only=True):
     """How long the last reading of the leader's clock took; 0 on the leader."""
     reason: str = ""
     """The code of the reason why the node does not serve every request; empty if it knows of none."""
+    primary: PrimaryHealth | None = None
+    """None unless the cluster is a replication primary."""
 
     @property
     def ready(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.gateways.common.health import HEALTH_STATUS
+from holdfast.gateways.common.health import HEALTH_STATUS, SERVING_STATES
 from holdfast.gateways.vault.responses import VaultResponse, encoded
 from holdfast.proto.errors import InvalidArgument
 
@@ -36,6 +36,8 @@ def health_response(found: Mapping[str, Any], query: Mapping[str, Any]) -> Vault
         status = _status(query, "haunhealthycode", _status(query, "sealedcode", status))
     else:
         status = _status(query, _CODES.get(state, ""), status)
+    if state in SERVING_STATES and found.get("primary", {}).get("fenced"):
+        status = _status(query, "fencedcode", status)
     return VaultResponse(status, encoded(found))
 
 

@@ -15,11 +15,14 @@ from holdfast.cluster.replication.records import Mode, ReplicationState, Role, S
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.proto.errors import Unavailable
+from holdfast.gateways.common.health import PrimaryHealth
 from holdfast.server.replication.readiness import Readiness
 
 SILENT_S = 10.0
 """A secondary, which reports once per second, counts as disconnected after this long without a report."""
+
+HEALTH_EPOCHS = 16
+"""How many epochs a health check lists, and so across how many promotions a client recognizes a successor."""
 
 _STATES = {"following": "stream-wals", "copying": "merkle-sync"}
 """Vault's names for the states of a secondary."""
@@ -56,6 +59,18 @@ def status_of(
         return status | _primary(replication, replication_state, mode, consensus, runtime)
     status["promotion"] = _promotion(replication.transitions.promotion_wait)
     return status | _secondary(replication, replication_state, runtime) | _readiness(readiness)
+
+
+def primary_health(replication: Replication) -> PrimaryHealth | None:
+    """Return this node's view of its cluster as a primary, or None if it is not one."""
+    current = replication.state_tracker.current
+    if current is None or current.role is not Role.PRIMARY:
+        return None
+    return PrimaryHealth(
+        epochs=[epoch.id for epoch in current.epochs[-HEALTH_EPOCHS:]],
+        may_be_replaced=replication.fence.may_be_replaced(),
+        fenced=replication.fence.rejects_writes(),
+    )
 
 
 def _promotion(wait: PromotionWait) -> dict[str, Any] | None:
@@ -107,17 +122,9 @@ def _primary(
         "secondaries": secondaries,
         "invited": [entry.id for entry in replication_state.invitations if entry.expires_ms > runtime.now_ms()],
         "superseding": ", ".join(replication_state.announce_to),
-        "fenced": _is_fenced(replication),
+        "fenced": replication.fence.rejects_writes(),
         "sent_bytes": replication.source.sent_bytes,
     }
-
-
-def _is_fenced(replication: Replication) -> bool:
-    try:
-        replication.fence.check_writes()
-    except Unavailable:
-        return True
-    return False
 
 
 def _secondary_status(

@@ -332,6 +332,7 @@ class SealPaths:
                 "echo_duration_ms": report.round_trip_ms,
                 "removed_from_cluster": self._part() == "removed",
                 **_connection_to_leader(report, status),
+                **({} if report.primary is None else {"primary": msgspec.structs.asdict(report.primary)}),
                 **({"drill": True} if report.drill else {}),
                 **({} if report.clock_skew_ms is None else {"clock_skew_ms": report.clock_skew_ms}),
             }
