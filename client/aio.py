@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any, Self, TypeVar, cast
 
-from grpc import aio
+from grpc import StatusCode, aio
 
 from holdfast.client.api_aio import AsyncKv, AsyncLogical, AsyncRaft, AsyncSys, documented_as
 from holdfast.client.api_keys import AsyncKeys
@@ -24,6 +24,7 @@ from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.retry import Effect
 from holdfast.client.seal_providers import AsyncSealProviders
 from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
+from holdfast.client.sites.checker_aio import AsyncSiteChecker
 from holdfast.client.sync import Client
 from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling
 from holdfast.common.clock import elapsed_s
@@ -62,6 +63,7 @@ class AsyncClient(ClientBase):
         self._hedges = (
             settings.hedged_reads and len(settings.targets) > 1 and not settings.mfa
         )  # passcodes are single-use
+        self._sites = AsyncSiteChecker(self._state, self._run, clock) if len(settings.targets) > 1 else None
         self.kv = AsyncKv(self._execute, self._watch)
         self.sys = AsyncSys(self._execute)
         self.raft = AsyncRaft(self._execute)
@@ -113,9 +115,16 @@ class AsyncClient(ClientBase):
             await channel.close()
 
     async def _execute(self, call: Call[T]) -> T:
-        session = self._state.begin(call, self._clock())
+        return await self._run(call, self._state.begin(call, self._clock()))
+
+    async def _run(self, call: Call[T], session: CallSession) -> T:
         while True:
             attempt = session.attempt(self._clock())
+            if self._sites is not None and self._sites.needs_check(call, attempt.address):
+                if (obstacle := await self._sites.check(attempt)) is not None:
+                    await self._sleep(session.skip(self._clock(), obstacle))
+                    continue
+                attempt = session.attempt(self._clock())  # the check took time
             try:
                 if self._hedges and call.effect is Effect.READ:
                     response = await self._hedged(call, session, attempt)
@@ -132,6 +141,11 @@ class AsyncClient(ClientBase):
         send = self._method(attempt.address, call)
         return send(call.request, timeout=attempt.timeout_s, metadata=attempt.metadata, wait_for_ready=False)
 
+    async def _send_hedge(self, call: Call[Any], hedge: Attempt) -> Any:
+        if self._sites is not None and self._sites.needs_check(call, hedge.address) and await self._sites.check(hedge):
+            raise aio.AioRpcError(StatusCode.UNAVAILABLE, aio.Metadata(), aio.Metadata())
+        return await self._send(call, hedge)
+
     async def _hedged(self, call: Call[Any], session: CallSession, attempt: Attempt) -> Any:
         """Send a read, hedged to a second node if the first is slow (see `Hedging`). Return the first response."""
         began, wait_s = self._clock(), session.hedge_wait_s()
@@ -140,7 +154,7 @@ class AsyncClient(ClientBase):
             response = await first
             session.succeeded(took_s=self._clock() - began)
             return response
-        race = _HedgedRead(self._send, call, session, attempt, first)
+        race = _HedgedRead(self._send_hedge, call, session, attempt, first)
         timer = asyncio.get_running_loop().call_later(wait_s, race.start_hedge)
         try:
             response = await first
@@ -153,7 +167,7 @@ class AsyncClient(ClientBase):
         return response
 
     def _watch(self, call: Call[KvEvent]) -> AsyncKvWatch:
-        return AsyncKvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep)
+        return AsyncKvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep, sites=self._sites)
 
     def _stream(self, call: Call[Any], attempt: Attempt) -> Any:
         """Start a server-streaming call."""
@@ -209,7 +223,7 @@ class _HedgedRead:
 
     def __init__(
         self,
-        send: Callable[[Call[Any], Attempt], aio.UnaryUnaryCall[Any, Any]],
+        send: Callable[[Call[Any], Attempt], Awaitable[Any]],
         call: Call[Any],
         session: CallSession,
         attempt: Attempt,

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, Self
 
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig, checked_token
-from holdfast.client.grpc_errors import RpcFailure, has_selected_port, needs_http1, translate_with_route
+from holdfast.client.grpc_errors import Failure, RpcFailure, has_selected_port, needs_http1, translate_with_route
 from holdfast.client.proxies import find_route
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession
 from holdfast.proto.errors import HoldfastError
@@ -310,9 +310,13 @@ class CallSession:
         config = self._state.config
         address = config.locate(self._address)
         translated = translate_with_route(failure, address, find_route(config.url(address), config.proxy_url))
-        self._tried[self._address] = translated.error.reason
+        return self.skip(now, translated)
+
+    def skip(self, now: float, failure: Failure) -> float:
+        """Like `failed`, for a failure that is already classified."""
+        self._tried[self._address] = failure.error.reason
         try:
-            return self._retries.failed(now, translated)
+            return self._retries.failed(now, failure)
         except HoldfastError as error:
             self._add_tried_nodes(error)
             raise

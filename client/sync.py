@@ -23,13 +23,14 @@ from holdfast.client.channels import channel_arguments, credentials
 from holdfast.client.config import ClientConfig
 from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent, LogicalResponse
-from holdfast.client.session import Attempt, ClientBase, Transport
+from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.common.clock import elapsed_s
 
 if TYPE_CHECKING:
     from holdfast.client.api_keys import Keys
     from holdfast.client.api_operators import Raft, Sys
     from holdfast.client.seal_providers import SealProviders
+    from holdfast.client.sites.checker import SiteChecker
     from holdfast.client.snapshots import Snapshots
     from holdfast.client.watch import KvWatch
 
@@ -65,6 +66,11 @@ class Client(ClientBase):
         self._channels: dict[tuple[str, Transport], grpc.Channel] = {}
         self._methods: dict[tuple[str, Transport, str], grpc.UnaryUnaryMultiCallable[Any, Any]] = {}
         self._closed = False
+        self._sites: SiteChecker | None = None
+        if len(self._state.config.targets) > 1:
+            from holdfast.client.sites import checker
+
+            self._sites = checker.SiteChecker(self._state, self._run, clock)
         self.kv = Kv(self._execute, self._watch)
         self.logical = Logical(self._execute)
 
@@ -174,9 +180,16 @@ class Client(ClientBase):
             channel.close()
 
     def _execute(self, call: Call[T]) -> T:
-        session = self._state.begin(call, self._clock())
+        return self._run(call, self._state.begin(call, self._clock()))
+
+    def _run(self, call: Call[T], session: CallSession) -> T:
         while True:
             attempt = session.attempt(self._clock())
+            if self._sites is not None and self._sites.needs_check(call, attempt.address):
+                if (obstacle := self._sites.check(attempt)) is not None:
+                    self._sleep(session.skip(self._clock(), obstacle))
+                    continue
+                attempt = session.attempt(self._clock())  # the check took time
             send = self._method(attempt.address, call)
             try:
                 response = send(
@@ -192,7 +205,7 @@ class Client(ClientBase):
     def _watch(self, call: Call[KvEvent]) -> KvWatch:
         from holdfast.client.watch import KvWatch
 
-        return KvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep)
+        return KvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep, sites=self._sites)
 
     def _stream(self, call: Call[Any], attempt: Attempt) -> Any:
         """Start a server-streaming call."""

@@ -15,6 +15,7 @@ from holdfast.client.calls.call import Call
 from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent, KvEventKind
 from holdfast.client.session import Attempt, CallSession, ClientState
+from holdfast.client.sites.checker import SiteChecker
 from holdfast.proto.v1 import kv_pb2 as pb
 
 QUIET = (KvEventKind.STANDING, KvEventKind.HEARTBEAT)
@@ -143,9 +144,11 @@ class KvWatch(Watch):
         *,
         clock: Callable[[], float],
         sleep: Callable[[float], None],
+        sites: SiteChecker | None = None,
     ) -> None:
         super().__init__(state, call, stream, clock)
         self._sleep = sleep
+        self._sites = sites
         self._lock = threading.RLock()  # the garbage collector may call `close` in any thread
 
     def __enter__(self) -> Self:
@@ -189,6 +192,8 @@ class KvWatch(Watch):
         try:
             for response in stream:
                 late.cancel()
+                if self._sites is not None and not self._closed and self._sites.avoids(attempt):
+                    return
                 yield response
         finally:
             late.cancel()

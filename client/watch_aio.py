@@ -12,6 +12,7 @@ from holdfast.client.calls.call import Call
 from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent
 from holdfast.client.session import ClientState
+from holdfast.client.sites.checker_aio import AsyncSiteChecker
 from holdfast.client.watch import QUIET, Attempts, Broken, OpenStream, Watch
 
 
@@ -26,9 +27,11 @@ class AsyncKvWatch(Watch):
         *,
         clock: Callable[[], float],
         sleep: Callable[[float], Awaitable[None]],
+        sites: AsyncSiteChecker | None = None,
     ) -> None:
         super().__init__(state, call, stream, clock)
         self._sleep = sleep
+        self._sites = sites
 
     async def __aenter__(self) -> Self:
         return self
@@ -60,6 +63,8 @@ class AsyncKvWatch(Watch):
                     async with asyncio.timeout(timeout_s):
                         response = await stream.read()
                     if response is aio.EOF:
+                        break
+                    if self._sites is not None and not self._closed and await self._sites.avoids(attempt):
                         break
                     timeout_s = None
                     yield attempts.received(response)

@@ -89,6 +89,10 @@ class FakeNode:
         self.cluster = cluster or FakeCluster()
         self.faults: deque[Fault] = deque()
         self.sealed = False
+        self.site = sys_pb2.HealthResponse()
+        """Merged into the health response."""
+        self.probes = 0
+        """The number of health checks without a token. They are not among the `calls`, and meet no `faults`."""
         self.progress: list[str] = []
         self.ca_file = directory / "ca.crt"
         if not self.ca_file.exists():
@@ -126,6 +130,9 @@ class FakeNode:
     def serve(self, method: str, request: Any, context: grpc.ServicerContext) -> Any:
         """Serve one call."""
         metadata = {key: str(value) for key, value in context.invocation_metadata()}
+        if method == "Health" and "x-holdfast-token" not in metadata:
+            self.probes += 1
+            return self._Health(request, metadata)
         with self.cluster.lock:
             self.cluster.calls.append(Received(self.name, method, metadata))
             fault = self.faults.popleft() if self.faults else None
@@ -361,7 +368,9 @@ class FakeNode:
 
     def _Health(self, _request: sys_pb2.HealthRequest, _metadata: dict[str, str]) -> sys_pb2.HealthResponse:
         state = sys_pb2.HealthResponse.STATE_SEALED if self.sealed else sys_pb2.HealthResponse.STATE_ACTIVE
-        return sys_pb2.HealthResponse(state=state, node_id=self.name, version="0.1.0")
+        health = sys_pb2.HealthResponse(state=state, node_id=self.name, version="0.1.0")
+        health.MergeFrom(self.site)
+        return health
 
     def _Leader(self, _request: sys_pb2.LeaderRequest, _metadata: dict[str, str]) -> sys_pb2.LeaderResponse:
         return sys_pb2.LeaderResponse(is_self=True, leader_id=self.name, leader_address=self.address, term=7)

@@ -1,23 +1,27 @@
 """The runbooks of docs/operations/failover.md and operation-token.md as an operator types them, on real nodes."""
 
+import asyncio
 import contextlib
 import json
 import socket
 import subprocess
 import sys
 import threading
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 from support.fork_server import extend_election_timeouts
+from support.partition import partitionable_cluster
 from support.released import source_path
 from support.runbooks import Terminal, block
 from support.running import Running, configure, eventually, running_cluster
 
-from holdfast.client import errors
+from holdfast.client import AsyncClient, Client, errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.replication import DR, change, operation_token
+from holdfast.client.replication import DR, change, operation_token, promote
+from holdfast.client.results import KvEventKind
 
 pytestmark = pytest.mark.slow
 
@@ -99,6 +103,49 @@ def test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_l
         paths = [f"{DR}/secondary/promote-dry-run", f"{DR}/secondary/promote", "sys/recovery/audit/socket"]
         assert outcomes == [(path, "OK") for path in (*paths, "sys/recovery/revoke-token")]
         assert any("secret/data/myapp/db" in file.read_text() for file in tmp_path.glob("*.log"))
+
+
+def test_readers_leave_a_replaced_primary_that_is_then_demoted(tmp_path: Path) -> None:
+    with (
+        partitionable_cluster(1, {}) as (london, to_london),
+        running_cluster(1) as paris,
+        contextlib.ExitStack() as stack,
+    ):
+        write(london, "secret/data/db", data={"site": "london"})
+        follow(paris, london)
+        paris.token = london.token
+        ca_file = tmp_path / "both.pem"
+        ca_file.write_text(london.cluster.ca_file.read_text() + paris.cluster.ca_file.read_text())
+        config = replace(london.config(*london.cluster.addresses, *paris.cluster.addresses), ca_file=ca_file)
+        reader, watcher = (stack.enter_context(Client(config)) for _ in range(2))
+        runner = stack.enter_context(asyncio.Runner())
+        async_watcher = AsyncClient(config)
+        stack.callback(lambda: runner.run(async_watcher.close()))
+        events = stack.enter_context(watcher.kv.watch(["db"], heartbeat_s=1)).events()
+        async_events = async_watcher.kv.watch(["db"], heartbeat_s=1).events()
+
+        async def next_async_kind() -> KvEventKind:
+            return (await anext(async_events)).kind
+
+        assert next(events).kind is runner.run(next_async_kind()) is KvEventKind.STANDING
+        assert reader.kv.get("db").data == {"site": "london"}
+
+        to_london.isolate(london.cluster.nodes)
+        with paris.client() as client:
+            promote(client, paris.shares)
+        write(paris, "secret/data/db", data={"site": "paris"})
+        eventually(lambda: reader.kv.get("db").data == {"site": "paris"}, "the reader moves", every_s=0.5)
+        eventually(lambda: next(events).kind is KvEventKind.RESYNCHRONIZE, "the watch moves")
+        eventually(lambda: runner.run(next_async_kind()) is KvEventKind.RESYNCHRONIZE, "the asyncio watch moves")
+        write(london, "secret/data/late", data={"site": "london"})
+
+        terminal = Terminal(tmp_path)
+        terminal.add("london", london, london.cluster.nodes[0], token="")
+        terminal.run(block("demote-old"))
+        assert status(london)["mode"] == "secondary"
+        to_london.heal()
+        eventually(lambda: status(london)["epoch"] == status(paris)["epoch"], "london follows")
+        assert status(london)["has_unsent"]
 
 
 def promote_with_release(release: str, secondary: Running, home: Path, *flags: str, code: int) -> str:
