@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 
 from holdfast.client.upgrade.checks import Findings
@@ -16,9 +15,9 @@ _EFFECTS = {
 }
 
 
-def client_variables(_survey: Survey) -> Findings:
+def client_variables(survey: Survey) -> Findings:
     """Find the variables whose effect on clients changes. Their values may contain a password."""
     for pattern, effect in _EFFECTS.items():
-        for name, value in sorted(os.environ.items()):
+        for name, value in sorted(survey.environment.items()):
             if value and re.fullmatch(pattern, name):
                 yield f"{name} is set here, and {effect}"

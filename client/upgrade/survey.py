@@ -26,9 +26,12 @@ class Mount(NamedTuple):
 class Survey:
     """Caches what the checks read. A request that fails returns nothing and is recorded, so that a check continues."""
 
-    def __init__(self, client: Client, review: Review, config: str | None) -> None:
+    def __init__(
+        self, client: Client, review: Review, config: str | None, environment: Mapping[str, str] | None = None
+    ) -> None:
         self.client = client
         self.config = config
+        self.environment = environment or {}
         self.gaps: list[str] = []
         """What the current check could not read, and why."""
         self._review = review

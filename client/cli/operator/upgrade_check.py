@@ -42,7 +42,7 @@ def upgrade_check(app: App, config: str | None) -> None:
       holdfast operator upgrade-check -config=/etc/holdfast/node.yaml
     """
     with app.quiet_client(namespace="") as client:
-        report = check_upgrade(Survey(client, _review, config))
+        report = check_upgrade(Survey(client, _review, config, app.environment))
     app.show({"verdict": report.verdict, **asdict(report)}, lambda: _format(report))
     click.get_current_context().exit(_EXIT_CODES[report.verdict])
 

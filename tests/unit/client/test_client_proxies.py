@@ -1,6 +1,5 @@
 """Which proxy the variables select, and which of them the upgrade check reports."""
 
-import os
 from unittest import mock
 
 import pytest
@@ -56,7 +55,6 @@ def test_unusable_url_is_ignored_and_named() -> None:
 
 @pytest.mark.parametrize("name", ["HTTPS_PROXY", "http_proxy", "NO_PROXY", "VAULT_PROXY_ADDR", "SSL_CERT_FILE"])
 def test_upgrade_check_names_a_variable_without_its_value(name: str) -> None:
-    with mock.patch.dict(os.environ, {name: PROXY, "HTTP_PROXY": ""}, clear=True):
-        (finding,) = client_variables(mock.Mock())
+    (finding,) = client_variables(mock.Mock(environment={name: PROXY, "HTTP_PROXY": ""}))
     assert name in finding
     assert "secret" not in finding
