@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from io import BufferedReader
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, BinaryIO, cast
 
 import grpc
 
@@ -18,7 +18,7 @@ from holdfast.client.calls.call import Call
 from holdfast.client.grpc_errors import LocalError, RpcFailure
 from holdfast.client.retry import Effect
 from holdfast.client.session import ClientState
-from holdfast.client.snapshot_files import NewFile, SnapshotInfo, inspect, new_file
+from holdfast.client.snapshot_files import SnapshotInfo, inspect, new_file
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import STREAMED_FORMAT, check_of
@@ -117,23 +117,13 @@ class Snapshots:
             client.snapshots.save("holdfast.hfsnap").info.metadata.index
         """
         path = Path(path)
-        request = pb.SaveSnapshotRequest(format_max=STREAMED_FORMAT)
-        call = Call(_SERVICE + "SaveSnapshot", request, pb.SaveSnapshotResponse, _identity, Effect.READ)
         with new_file(path, replace=replace) as new:
 
-            def attempt(address: str, metadata: tuple[tuple[str, str], ...]) -> pb.SavedSnapshot:
-                stream = self._channel(address).unary_stream(
-                    call.method,
-                    request_serializer=pb.SaveSnapshotRequest.SerializeToString,
-                    response_deserializer=pb.SaveSnapshotResponse.FromString,
-                )(request, timeout=STREAM_S_MAX, metadata=metadata)
+            def begin() -> Callable[[bytes], object]:
                 new.begin_again()
-                try:
-                    return _receive(stream, new, progress)
-                finally:
-                    stream.cancel()
+                return new.file.write
 
-            saved = self._attempts(call, attempt)
+            saved = self._download(begin, progress)
             new.sync()
             info = inspect(new.temporary)
             if (info.size, info.sha256) != (saved.size, saved.sha256.hex()):
@@ -143,6 +133,31 @@ class Snapshots:
                 )
             new.keep()
         return SavedSnapshot(path, info, saved.node_id)
+
+    def stream(self, output: BinaryIO, *, progress: Progress = _no_progress) -> None:
+        """Write a snapshot to a stream, such as a pipe, and verify its checksums. Discard the output after an error.
+
+        Raises Unavailable if the transfer is interrupted, and LocalError, besides the errors of any call.
+
+            client.snapshots.stream(io.BytesIO())
+        """
+        has_written = False
+
+        def write(data: bytes) -> None:
+            nonlocal has_written
+            has_written = has_written or bool(data)
+            try:
+                output.write(data)
+                output.flush()
+            except OSError as error:
+                raise LocalError(f"The snapshot cannot be written: {error.strerror or error}.", field="file") from error
+
+        def begin() -> Callable[[bytes], object]:
+            if has_written:
+                raise Unavailable("the snapshot stream was interrupted; discard the output and retry")
+            return write
+
+        self._download(begin, progress)
 
     def restore(
         self,
@@ -201,6 +216,25 @@ class Snapshots:
             Call(_SERVICE + "ListSnapshots", pb.ListSnapshotsRequest(), pb.ListSnapshotsResponse, _stored, Effect.READ)
         )
 
+    def _download(self, begin: Callable[[], Callable[[bytes], object]], progress: Progress) -> pb.SavedSnapshot:
+        """Receive a snapshot. begin: called before each attempt; returns the function that writes its data."""
+        request = pb.SaveSnapshotRequest(format_max=STREAMED_FORMAT)
+        call = Call(_SERVICE + "SaveSnapshot", request, pb.SaveSnapshotResponse, _identity, Effect.READ)
+
+        def attempt(address: str, metadata: tuple[tuple[str, str], ...]) -> pb.SavedSnapshot:
+            write = begin()
+            stream = self._channel(address).unary_stream(
+                call.method,
+                request_serializer=pb.SaveSnapshotRequest.SerializeToString,
+                response_deserializer=pb.SaveSnapshotResponse.FromString,
+            )(request, timeout=STREAM_S_MAX, metadata=metadata)
+            try:
+                return _receive(stream, write, progress)
+            finally:
+                stream.cancel()
+
+        return cast("pb.SavedSnapshot", self._attempts(call, attempt))
+
     def _send_file(self, path: Path, chosen: pb.RestoreOptions, *, drill: bool, progress: Progress) -> RestoredState:
         options = (
             pb.RestoreSnapshotRequest(drill_options=chosen) if drill else pb.RestoreSnapshotRequest(options=chosen)
@@ -253,7 +287,9 @@ def _stored(response: pb.ListSnapshotsResponse) -> StoredSnapshots:
     return StoredSnapshots(response.target, tuple(snapshots))
 
 
-def _receive(stream: Iterator[pb.SaveSnapshotResponse], new: NewFile, progress: Progress) -> pb.SavedSnapshot:
+def _receive(
+    stream: Iterator[pb.SaveSnapshotResponse], write: Callable[[bytes], object], progress: Progress
+) -> pb.SavedSnapshot:
     offset, expected, digest = 0, 0, hashlib.sha256()
     for message in stream:
         expected = message.expected_bytes or expected
@@ -263,7 +299,7 @@ def _receive(stream: Iterator[pb.SaveSnapshotResponse], new: NewFile, progress: 
             if (message.saved.size, message.saved.sha256) != (offset, digest.digest()):
                 raise Unavailable("the received snapshot does not match the node's checksum; retry")
             return message.saved
-        new.file.write(message.data)
+        write(message.data)
         digest.update(message.data)
         offset += len(message.data)
         progress(offset, max(expected, offset))

@@ -46,13 +46,21 @@ def save(app: App, file: Path, force: bool) -> None:  # noqa: FBT001
     """Save a snapshot to a file and verify it.
 
     The file is encrypted, and only a threshold of the current unseal keys can open it. Keep those keys, and store them
-    separately from the file.
+    separately from the file. If FILE is -, the snapshot goes to standard output; discard it if the command fails.
 
     \b
-    Example:
+    Examples:
       holdfast operator raft snapshot save /backups/holdfast-$(date +%F).hfsnap
+      holdfast operator raft snapshot save - > holdfast.hfsnap
     """
     meter = Meter("Saving")
+    if str(file) == "-":
+        if sys.stdout.isatty():
+            raise click.UsageError("A snapshot is binary. Redirect standard output, and omit -t with kubectl exec.")
+        with app.client() as client:
+            client.snapshots.stream(sys.stdout.buffer, progress=meter.show)
+        meter.end()
+        return
     with app.client() as client:
         saved = client.snapshots.save(file, replace=force, progress=meter.show)
     meter.end()

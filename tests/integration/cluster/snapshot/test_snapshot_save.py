@@ -1,15 +1,21 @@
 """`holdfast operator raft snapshot save` and `inspect` with three real nodes, under load."""
 
+import contextlib
+import io
 import json
 from pathlib import Path
 
+import grpc
 import pytest
 from support.command import CommandResult, Holdfast
 from support.running import Running, eventually
 
 from holdfast.client import LocalError
+from holdfast.client.cli.app import App
+from holdfast.client.cli.main import run
 from holdfast.client.local_node import LocalNode
 from holdfast.client.snapshot_files import inspect
+from holdfast.proto.errors import Unavailable
 
 
 def command(running: Running, *arguments: str, node: LocalNode | None = None) -> CommandResult:
@@ -43,6 +49,26 @@ def test_a_snapshot_is_saved_under_load_by_every_node_and_can_be_inspected(runni
     assert sorted(p.name for p in tmp_path.iterdir()) == ["node-1.hfsnap", "node-2.hfsnap", "node-3.hfsnap"]
     for node in running.cluster.nodes:
         eventually(lambda node=node: not list(node.data_dir.glob("state.backup*")), "what was copied for it is removed")
+
+
+def test_snapshot_is_streamed_to_standard_output(running: Running, tmp_path: Path) -> None:
+    path = tmp_path / "redirected.hfsnap"
+    app = App(Holdfast(running)._environment, home=tmp_path)
+    with path.open("w") as output, contextlib.redirect_stdout(output), contextlib.chdir(tmp_path):
+        assert run(["operator", "raft", "snapshot", "save", "-"], app) == 0
+    assert inspect(path).metadata.cluster_name == "local"
+
+
+def test_interrupted_stream_is_not_restarted(running: Running) -> None:
+    lost = grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, grpc.aio.Metadata(), grpc.aio.Metadata(), "Socket closed")
+    failures = [lost]
+
+    def interrupt_once(received: int, _expected: int) -> None:
+        if received and failures:
+            raise failures.pop()
+
+    with running.client() as client, pytest.raises(Unavailable, match="discard the output"):
+        client.snapshots.stream(io.BytesIO(), progress=interrupt_once)
 
 
 def test_a_file_is_not_overwritten_unless_forced(running: Running, tmp_path: Path) -> None:
