@@ -24,7 +24,7 @@ from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.recovery import Plan, Survivor
 from holdfast.cluster.raft.snapshot_install import reconcile
 from holdfast.cluster.raft.state_machine import StateMachine
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, Fatal, InvalidArgument, StorageFailed
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, Fatal, InvalidArgument
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
 from holdfast.server import identity
 from holdfast.server.config import parse_address
@@ -132,7 +132,7 @@ def encode_report(survivor: Survivor) -> bytes:
 
 
 def write_report(path: Path, survivor: Survivor) -> None:
-    """Write a report. Raises AlreadyExists (a report is never overwritten) or StorageFailed."""
+    """Write a report. Raises AlreadyExists (a report is never overwritten) or InvalidArgument."""
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with open(descriptor, "wb") as file:
@@ -142,7 +142,7 @@ def write_report(path: Path, survivor: Survivor) -> None:
     except FileExistsError:
         raise AlreadyExists(f"{path} exists and is not overwritten; choose another name") from None
     except OSError as error:
-        raise StorageFailed(f"{path} cannot be written: {error.strerror or error}") from error
+        raise InvalidArgument(f"{path} cannot be written: {error.strerror or error}; choose another path") from error
 
 
 def read_report(path: Path) -> Survivor:

@@ -69,6 +69,12 @@ def apply(
     )
 
 
+def test_unwritable_report_is_not_a_fatal_error(tmp_path: Path) -> None:
+    survivor = data_folders.inspect(stopped(tmp_path / "4", "node-4", 5))
+    with pytest.raises(InvalidArgument, match="choose another path"):
+        data_folders.write_report(tmp_path / "missing/report.json", survivor)
+
+
 def test_recovery_accepts_report_in_place_of_data_directory(tmp_path: Path) -> None:
     better, other = stopped(tmp_path / "4", "node-4", 5), stopped(tmp_path / "5", "node-5", 3)
     report = tmp_path / "node-5.json"
