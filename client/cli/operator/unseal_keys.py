@@ -7,12 +7,12 @@ from pathlib import Path
 
 import click
 
-from holdfast.client.cli.app import SETTINGS, App, pass_app
+from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.local_errors import LocalError
 from holdfast.client.snapshot_files import read_unseal_keys
 
 
-@click.command("unseal-keys", context_settings=SETTINGS)
+@click.command("unseal-keys", cls=Command, context_settings=SETTINGS)
 @click.option("--snapshot", type=click.Path(path_type=Path), help="Read a snapshot file instead of asking a node.")
 @click.option("--fingerprint", default="", help="Print only the messages for this OpenPGP fingerprint or key ID.")
 @pass_app
