@@ -59,6 +59,7 @@ from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.forwarding import ReadForwarder
 from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
 from holdfast.core.request import Request, Response
+from holdfast.core.shares.budget import current_account
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.watch.authorization import EngineCheck, WatchAuthorizer
@@ -121,10 +122,8 @@ class Core:
         self._build_dispatcher(forwarder, submitter, main)
         self._actions = ActionRunner(self._intake, self._admission, forwarder, self._dispatcher.authorize, self._shield)
         batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
-        read_forwarder = ReadForwarder(self._intake, self._dispatcher, self._write)
-        self._reads = ReadPath(
-            self._intake, self._admission, batch, self._write, self._dispatcher.hand_over, read_forwarder
-        )
+        read_forwarder = ReadForwarder(self._intake, self._dispatcher, self._write, self._hand_over)
+        self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._hand_over, read_forwarder)
         self._watch_authorizer = WatchAuthorizer(self._intake, self._admission, self._actions)
         self.allowed = self._actions.allowed
         self.inspector = Inspector(self._admission, self._committer, consensus)
@@ -253,7 +252,12 @@ class Core:
         return None
 
     async def _serve(self, request: Request, kind: CallKind, check_serving: Callable[[], None]) -> Response:
+        if (account := current_account()) is not None:
+            account.request = request
         if (action := self._router.action(request)) is not None:
+            if account is not None:
+                account.uses_reserve = True
+                account.has_effect |= request.operation.writes
             return await self._actions.handle(request, action)
         if request.data and is_expensive_value(request.data):
             request = await self._intake.prepare(request)
@@ -283,12 +287,26 @@ class Core:
 
     async def _write(self, call: Call, begun: Transaction | None = None) -> Response:
         """Commit a write. If the write approved a pending node operation, run it afterwards."""
+        await self._begin_effect(call.request)
         call = self._dispatcher.as_write(call)
         if (action := self._actions.begun(call.request)) is not None:
             response = await self._intake.audited(call, self._actions.repeated(call, action))
         elif (response := await self._dispatcher.write(call, begun)).granted:
             response = await self._actions.resume(call.request, response)
         return add_lenient_fields(call, response)
+
+    async def _hand_over(self, call: Call) -> Response:
+        await self._begin_effect(call.request)
+        return await self._dispatcher.hand_over(call)
+
+    async def _begin_effect(self, request: Request) -> None:
+        """Raise Overloaded if there is no room for a response, which cannot be rejected once something has changed."""
+        if (account := current_account()) is None:
+            return
+        if account.budget.is_filling() and not await self.inspector.is_revocation(request):
+            await account.check_room_for_write()
+        account.has_effect = True
+        account.has_written |= request.operation.writes
 
     async def read_all(self, requests: Sequence[Request]) -> list[Response | HoldfastError]:
         """Serve a batch of reads from this node's state. Return, for each, its response or the error that `handle`
@@ -299,6 +317,8 @@ class Core:
         """
         if not requests:
             return []
+        if (account := current_account()) is not None:
+            account.request = requests[0]
         self.check_serving()
         tenant = None
         self._in_flight += 1

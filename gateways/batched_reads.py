@@ -17,6 +17,7 @@ from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.reads.batch_queue import BatchQueue
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Receive, Reply, Scope, Send
+from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.call import VAULT_MODE, select_audited_headers, timeout_of
 from holdfast.gateways.common.interceptor import Interceptor, ReadBatch
 from holdfast.gateways.common.read_format import ReadFormat
@@ -25,7 +26,7 @@ from holdfast.gateways.http.exchange import Exchange
 from holdfast.gateways.listener_rules import TIMEOUT_KEY, ReadRules
 from holdfast.gateways.vault.reads import VAULT_READ
 from holdfast.gateways.vault.requests import PREFIX
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import HoldfastError, Overloaded
 
 IN_FLIGHT_MAX = 512
 """Further reads take the general path, where tenants have fair shares. So a flood here cannot exclude anybody."""
@@ -110,14 +111,27 @@ class BatchedReads:
                 if read.rules.add_headers is not None:
                     reply.headers = read.rules.add_headers(reply.status, reply.headers)
                 if not unanswered.pop(index).exchange.respond_now(reply):
-                    read.exchange.start(partial(self._send_slowly, reply))
+                    read.exchange.start(partial(self._send_slowly, read, request, reply))
         finally:
             self._in_flight -= len(reads)
             decline(unanswered)
 
-    async def _send_slowly(self, reply: Reply, _scope: Scope, _receive: Receive, send: Send) -> None:
+    async def _send_slowly(
+        self, read: _Read, request: Request, reply: Reply, scope: Scope, _receive: Receive, send: Send
+    ) -> None:
         """Send a response that must wait for its client, and count its bytes meanwhile."""
-        await self._interceptor.outflow.send(send, len(reply.body), *reply.to_events())
+        with CallAccount(self._interceptor.budget, scope) as account:
+            account.request = request
+            try:
+                await account.hold_response(len(reply.body))
+            except Overloaded as error:
+                reply.body = b""  # the task's arguments refer to it
+                VAULT_MODE.set(await self._inspector.is_vault_mode())
+                reply = read.format.encode_error(request, error)
+                if read.rules.add_headers is not None:
+                    reply.headers = read.rules.add_headers(reply.status, reply.headers)
+            for event in reply.to_events():
+                await send(event)
 
     def _parse(self, read: _Read, settings: HttpSettings) -> Request | None:
         scope = read.exchange.scope

@@ -51,6 +51,7 @@ def build_client_app(
     on_request: Callable[[], None] = lambda: None,
 ) -> App:
     """Return the gateways of all protocols behind load shedding. The defaults are those of a worker."""
+    interceptor.budget.find_tenant = inspector.tenant
     gateways = Gateways(
         get_settings=inspector.get_http_settings,
         is_vault_mode=inspector.is_vault_mode,

@@ -136,6 +136,11 @@ class Transaction:
         return self._written_bytes
 
     @property
+    def held_bytes(self) -> int:
+        """The size of the records that were read without the cache."""
+        return sum([len(value) for _, value in self._read.values() if value])
+
+    @property
     def revisions(self) -> Mapping[bytes, int]:
         """The revision at which each physical key was read; 0 if it did not exist."""
         return dict(self._relied_on_revisions()) | {key: revision for key, (revision, _) in self._read.items()}

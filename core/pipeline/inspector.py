@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -15,12 +16,15 @@ from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namesp
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.contexts import tenant_of
-from holdfast.core.request import PATH_BYTES_MAX, Consistency, Request
+from holdfast.core.request import PATH_BYTES_MAX, Consistency, Operation, Request
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import SETTING_PATH, decode_vault_mode
 from holdfast.proto.errors import HoldfastError
 
 _CATCH_UP_S = 2.0
+
+_REVOKING_SEGMENT = re.compile(r"[:/](revoke[\w-]*|destroy)(/|$)")
+"""Matches the declared patterns of revocations, which contain no name that a client chooses."""
 
 
 @dataclass(eq=False, repr=False)
@@ -91,6 +95,10 @@ class Inspector:
             return await self.committer.read_parsed(SETTING_PATH, decode_vault_mode)
         except HoldfastError:
             return False
+
+    async def is_revocation(self, request: Request) -> bool:
+        """Return whether a request deletes or revokes something."""
+        return request.operation is Operation.DELETE or bool(_REVOKING_SEGMENT.search(await self.route(request)))
 
     async def route(self, request: Request) -> str:
         """Return a request's path in a form that may be logged, such as `kv:data/{path...}`; empty if unknown. It

@@ -38,6 +38,7 @@ class ReadForwarder:
     intake: Intake
     dispatcher: Dispatcher
     write: Callable[[Call], Awaitable[Response]]
+    hand_over: Callable[[Call], Awaitable[Response]]
     _in_flight: int = 0
 
     async def serve(self, request: Request, deadline: Deadline, kind: CallKind) -> Response | HoldfastError | None:
@@ -47,7 +48,7 @@ class ReadForwarder:
             # Each read has its own deadline object, because it may become a write.
             call = intake.accept(request, None if request.request_id else Deadline(deadline.remaining_s()), kind)
             await intake.apply_rate_limit(call)
-            return await (self.dispatcher.hand_over(call) if intake.in_worker else self._forward(call))
+            return await (self.hand_over(call) if intake.in_worker else self._forward(call))
         except Fatal:
             raise
         except HoldfastError as error:

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from holdfast.common.json_codec import is_expensive_value
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.audit.reads import BatchAudit
 from holdfast.core.pipeline.admission import Admission
@@ -14,10 +15,12 @@ from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.postprocess import add_lenient_fields
+from holdfast.core.plugin import StoredJson
 from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.batch_queue import BatchQueue
 from holdfast.core.reads.forwarding import ReadForwarder, may_forward
 from holdfast.core.request import Consistency, Request, Response
+from holdfast.core.shares.budget import READS, SMALL_BYTES, current_account
 from holdfast.proto.errors import (
     AuditFailed,
     Fatal,
@@ -25,6 +28,7 @@ from holdfast.proto.errors import (
     NamespaceLocked,
     NotFound,
     NotLeader,
+    Overloaded,
     PermissionDenied,
 )
 from holdfast.storage.transaction import Transaction
@@ -36,6 +40,12 @@ Decline = Callable[[Iterable[int]], None]
 
 EVALUATIONS_MAX = 32
 """The number of reads of one message that are served before yielding to other tasks."""
+
+_RESPONSE_BYTES_MAX = 2 * 1024 * 1024
+"""A read of more records than this, such as a search, returns only a part of them."""
+
+_RESPONSE_COPIES = 2
+"""A response exists as read and as encoded."""
 
 SHARED_BARRIER_S = 1.0
 """How long the reads of several clients wait for a read barrier together. Then each waits until its own deadline."""
@@ -109,11 +119,19 @@ class ReadPath:
         outcomes: list[Outcome | None] = []
         for first in range(0, len(requests), EVALUATIONS_MAX):
             part = requests[first : first + EVALUATIONS_MAX]
-            outcomes += await asyncio.gather(*(self.forwarder.serve(request, deadline, kind) for request in part))
+            outcomes += await asyncio.gather(*(self._forward_one(request, deadline, kind) for request in part))
         remaining = [request for request, outcome in zip(requests, outcomes, strict=True) if outcome is None]
         served = iter(await self._serve_here(remaining, deadline, CallKind.HANDED_OVER) if remaining else ())
         self.intake.gate()  # withhold the responses if the node was sealed meanwhile
         return [next(served) if outcome is None else outcome for outcome in outcomes]
+
+    async def _forward_one(self, request: Request, deadline: Deadline, kind: CallKind) -> Outcome | None:
+        outcome = await self.forwarder.serve(request, deadline, kind)
+        try:
+            return await _count(outcome) if isinstance(outcome, Response) else outcome
+        except Overloaded as error:
+            drop_traceback(error)
+            return error
 
     async def _serve_here(self, requests: Sequence[Request], deadline: Deadline, kind: CallKind) -> list[Outcome]:
         if self._needs_barrier(requests):
@@ -198,9 +216,9 @@ class ReadPath:
             except MustWrite:
                 if kind is CallKind.FORWARDED_READ:
                     raise
-                return await self.write(call)
+                return await _count(await self.write(call))
             except HandOver:
-                return await self.hand_over(call)
+                return await _count(await self.hand_over(call))
             except (AuditFailed, NotLeader):
                 raise  # nothing to audit: another node will decide, or auditing has failed
             except HoldfastError as error:
@@ -220,7 +238,12 @@ class ReadPath:
         if admitted.route.spec.writes or (call.request.operation.writes and not admitted.route.spec.reads):
             raise MustWrite
         call.trail.decided(at=admitted.context.now)
-        return await _run_read(admitted)
+        if (account := current_account()) is not None and account.full_pool is not None:
+            account.full_pool.reject()  # saves reading the rest of a batch
+        response = await _run_read(admitted)
+        if account is not None and (size := txn.held_bytes) > SMALL_BYTES:
+            await account.hold(READS, _RESPONSE_COPIES * min(size, _RESPONSE_BYTES_MAX))
+        return response
 
     async def _admit(self, target: Target) -> Admitted:
         request = target.call.request
@@ -238,6 +261,25 @@ class ReadPath:
         if isinstance(target.match, NotFound) and request.operation.writes and self.intake.role().primary is not None:
             raise MustWrite  # the mount may not have arrived from the primary yet
         return await self.admission.route(target, token)
+
+
+async def _count(response: Response) -> Response:
+    """Count the response of a read that was served elsewhere. Raises Overloaded, unless it may have had an effect."""
+    size = _RESPONSE_BYTES_MAX if is_expensive_value(response.data) else _measure(response.stored_data or response.data)
+    if size > SMALL_BYTES and (account := current_account()) is not None:
+        await account.hold(READS, _RESPONSE_COPIES * size, may_reject=not account.has_effect)
+    return response
+
+
+def _measure(value: object) -> int:
+    """Return the length of the text in a JSON value."""
+    if isinstance(value, dict):
+        return sum(map(_measure, value.items()))
+    if isinstance(value, StoredJson):
+        return len(value.text)
+    if isinstance(value, list | tuple):
+        return sum(map(_measure, value))
+    return len(value) if isinstance(value, str) else 0
 
 
 async def _run_read(admitted: Admitted) -> Response:

@@ -9,7 +9,7 @@ from functools import partial
 
 import msgspec
 
-from holdfast.core.audit import devices
+from holdfast.core.audit.table import TABLE_PATH as AUDIT_TABLE_PATH
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
@@ -179,5 +179,5 @@ class WatchAuthorizer:
 async def _find_records(txn: Transaction, tables: TableEntries) -> dict[bytes, int]:
     """Return what admission read, except the tables. Audit devices and quotas apply only to a new watch."""
     scopes = (await stored_namespaces(txn)).from_root(tables.scope)
-    omitted = {*tables.keys, *map(txn.physical, (devices.TABLE_PATH, *map(rules_path, scopes)))}
+    omitted = {*tables.keys, *map(txn.physical, (AUDIT_TABLE_PATH, *map(rules_path, scopes)))}
     return {key: revision for key, revision in txn.revisions.items() if key not in omitted}

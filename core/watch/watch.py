@@ -8,14 +8,27 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import msgspec
 
-from holdfast.core.request import Request
+from holdfast.core.request import Operation, Request
+from holdfast.core.shares.budget import current_account
 from holdfast.core.watch.inputs import Inputs
 from holdfast.core.watch.messages import Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import HoldfastError, Overloaded
 
 WAITING_MAX = 1024
 """The queue length for a slow client. On overflow, the queue is replaced by `Resynchronize`."""
+
+# Estimates for the byte budget.
+_WATCH_BYTES = 16 * 1024
+_PATH_BYTES = 1024
+_FOLDER_BYTES = 6 * 1024
+_PATH_COPIES = 4
+_SEGMENT_BYTES = 20
+"""What encryption adds to each segment of a path."""
+_MESSAGE_BYTES = 1536
+_MESSAGES_PER_CHARGE = 16
+
+_BACKLOG = "backlog"
 
 
 class Watch:
@@ -49,6 +62,8 @@ class Watch:
         self._screen = screen
         self._waiting_max = waiting_max
         self._waiting: deque[Message] = deque()
+        self._account = current_account()
+        self._counted_messages = _MESSAGES_PER_CHARGE
         self._held = True
         self._error: HoldfastError | None = None
         self._wake = asyncio.Event()
@@ -57,6 +72,32 @@ class Watch:
     def ended(self) -> bool:
         """Whether the watch has ended."""
         return self._error is not None
+
+    async def reserve_memory(self) -> None:
+        """Count the watch in the byte budget until its call ends. Raises Overloaded."""
+        if self._account is None:
+            return
+        self._account.request = self.requests[0]
+        await self._account.find_tenant()
+        self._account.hold_now("watch", _WATCH_BYTES + sum(map(_estimate_bytes, self.requests)))
+
+    def _extend_queue(self) -> bool:
+        """Return whether another message may wait."""
+        if len(self._waiting) >= self._waiting_max:
+            return False
+        if self._account is not None and len(self._waiting) >= self._counted_messages:
+            try:
+                self._account.hold_now(_BACKLOG, _MESSAGES_PER_CHARGE * _MESSAGE_BYTES)
+            except Overloaded:
+                return False
+            self._counted_messages += _MESSAGES_PER_CHARGE
+        return True
+
+    def _clear_queue(self) -> None:
+        self._waiting.clear()
+        if self._account is not None and self._counted_messages > _MESSAGES_PER_CHARGE:
+            self._account.release(_BACKLOG)
+            self._counted_messages = _MESSAGES_PER_CHARGE
 
     def set_accesses(self, accesses: Sequence[Access]) -> None:
         """Replace the authorization of each request, and keep one copy of equal inputs."""
@@ -79,8 +120,8 @@ class Watch:
             return
         if isinstance(message, Heartbeat) and self._waiting and isinstance(self._waiting[-1], Heartbeat):
             self._waiting.pop()
-        if len(self._waiting) >= self._waiting_max:
-            self._waiting.clear()
+        if not self._extend_queue():
+            self._clear_queue()
             message = Resynchronize(message.revision)
         self._waiting.append(message)
         self._wake.set()
@@ -114,6 +155,8 @@ class Watch:
             if self._held or accesses is not self.accesses or not self._waiting or self._waiting[0] is not queued:
                 continue  # the watch was paused, ended or overrun meanwhile
             self._waiting.popleft()
+            if not self._waiting:
+                self._clear_queue()
             if isinstance(message, Resynchronize):
                 self.may_have_lost_access = False
             if message is not None:
@@ -127,3 +170,8 @@ class Watch:
         if self._error is not None:
             raise self._error
         return self._waiting[0]
+
+
+def _estimate_bytes(request: Request) -> int:
+    fixed = _FOLDER_BYTES if request.operation is Operation.LIST else _PATH_BYTES
+    return fixed + _PATH_COPIES * len(request.path.encode()) + _SEGMENT_BYTES * request.path.count("/")

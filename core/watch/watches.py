@@ -14,8 +14,9 @@ change costs one index lookup.
 - Names. A change below a watched folder is checked at delivery, like a name in a recursive list. A hidden change is
   dropped, or replaced by "resynchronize" if the client may have cached the secret: it may read it, or its authorization
   has changed.
-- No silent loss. If over 1,024 messages wait for a slow client, they are replaced by "resynchronize", as after a
-  restore or a snapshot install. Changes applied together are reported once, with the final state.
+- No silent loss. If over 1,024 messages wait for a slow client, or more than the byte budget allows, they are replaced
+  by "resynchronize", as after a restore or a snapshot install. Changes applied together are reported once, with the
+  final state.
 - Heartbeats follow a read barrier that all watches share, and state the time up to which all acknowledged writes were
   reported. A node without a quorum sends none.
 - Resuming. Revisions are the same on all nodes, so any node that has applied everything since a client's last revision
@@ -201,6 +202,7 @@ class Watches:
         watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s, screen=self._screen)
         self._watches[watch] = None
         try:
+            await watch.reserve_memory()
             await self._begin(watch, since)
             yield watch
         finally:

@@ -28,6 +28,7 @@ from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.aws.responses import AwsResponse
 from holdfast.gateways.aws.signature import Signature, parse_signature
 from holdfast.gateways.common.accesses import AccessTracker
+from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of, request_of, timeout_of, token_of
 from holdfast.gateways.common.elections import Elections
@@ -131,25 +132,31 @@ class AwsGateway:
                 remote_address=address_of(source.get("client")),
             )
 
-        try:
-            body = await receive_body(receive, self._interceptor.intake)
-            entry = _ENTRIES.get(_operation(scope), _UNKNOWN)
-            response = await self._interceptor.serve(entry, call_of, scope, self._serve_request, (scope, body))
-            encoded = dumps(response.body).encode()
-            self._interceptor.outflow.check(len(encoded))
-        except HoldfastError as error:
-            response = error_response(error, _operation(scope) if _operation(scope) in _OPERATIONS else "")
-            encoded = dumps(response.body).encode()
-        headers = [
-            (b"content-type", b"application/x-amz-json-1.1"),
-            (b"content-length", b"%d" % len(encoded)),
-            (b"cache-control", b"no-store"),
-            (b"x-amzn-requestid", request_id.encode()),
-            (b"date", format_datetime(self._now(), usegmt=True).encode()),  # clients correct their clock skew with it
-            *response.headers,
-        ]
-        start = {"type": "http.response.start", "status": response.status, "headers": headers}
-        await self._interceptor.outflow.send(send, len(encoded), start, {"type": "http.response.body", "body": encoded})
+        with CallAccount(self._interceptor.budget, scope) as account:
+            try:
+                body = await receive_body(receive, account)
+                entry = _ENTRIES.get(_operation(scope), _UNKNOWN)
+                response = await self._interceptor.serve(entry, call_of, scope, self._serve_request, (scope, body))
+                encoded = dumps(response.body).encode()
+                await account.hold_response(len(encoded))
+            except HoldfastError as error:
+                response = error_response(error, _operation(scope) if _operation(scope) in _OPERATIONS else "")
+                encoded = dumps(response.body).encode()
+            headers = [
+                (b"content-type", b"application/x-amz-json-1.1"),
+                (b"content-length", b"%d" % len(encoded)),
+                (b"cache-control", b"no-store"),
+                (b"x-amzn-requestid", request_id.encode()),
+                (
+                    b"date",
+                    format_datetime(self._now(), usegmt=True).encode(),
+                ),  # clients correct their clock skew with it
+                *response.headers,
+            ]
+            start = {"type": "http.response.start", "status": response.status, "headers": headers}
+            del response  # free its memory while the client reads the body
+            await send(start)
+            await send({"type": "http.response.body", "body": encoded})
 
     async def _serve_request(self, request: tuple[Scope, bytes], call: Call) -> AwsResponse:
         scope, body = request

@@ -17,6 +17,7 @@ from holdfast.gateways.azure.letter_case import serve_in_any_case
 from holdfast.gateways.azure.requests import AzureRequest, bearer_of, call_of, check_version, header, path_of, query_of
 from holdfast.gateways.azure.vault import AzureResponse, Handle, Vault, unsupported_path
 from holdfast.gateways.common.accesses import AccessTracker
+from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import Call, address_of
 from holdfast.gateways.common.elections import Elections
@@ -51,23 +52,29 @@ class AzureGateway:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         kind = ""
-        try:
-            path = path_of(scope["raw_path"])
-            kind = path[0]
-            response = await self._serve(scope, receive, path)
-        except HoldfastError as error:
-            response = error_response(error, kind, scope["method"])
-            if isinstance(error, Unauthenticated):
-                vault_host = resolve_host(header(scope["headers"], b"host"), self._places)
-                response = response._replace(headers=(challenge(vault_host),))
-        body = b"" if response.body is None else dumps(response.body).encode()
-        headers = [*_HEADERS, *response.headers, (b"content-length", b"%d" % len(body))]
-        if response.body is not None:
-            headers.append(_JSON)
-        await send({"type": "http.response.start", "status": response.status, "headers": headers})
-        await send({"type": "http.response.body", "body": body})
+        with CallAccount(self._interceptor.budget, scope) as account:
+            try:
+                path = path_of(scope["raw_path"])
+                kind = path[0]
+                response = await self._serve(scope, receive, path, account)
+                body = _encode(response)
+                await account.hold_response(len(body))
+            except HoldfastError as error:
+                response = error_response(error, kind, scope["method"])
+                if isinstance(error, Unauthenticated):
+                    vault_host = resolve_host(header(scope["headers"], b"host"), self._places)
+                    response = response._replace(headers=(challenge(vault_host),))
+                body = _encode(response)
+            headers = [*_HEADERS, *response.headers, (b"content-length", b"%d" % len(body))]
+            if response.body is not None:
+                headers.append(_JSON)
+            await send({"type": "http.response.start", "status": response.status, "headers": headers})
+            del response  # free its memory while the client reads the body
+            await send({"type": "http.response.body", "body": body})
 
-    async def _serve(self, scope: Scope, receive: Receive, path: tuple[str, ...]) -> AzureResponse:
+    async def _serve(
+        self, scope: Scope, receive: Receive, path: tuple[str, ...], account: CallAccount
+    ) -> AzureResponse:
         headers = scope["headers"]
         azure_request = AzureRequest(
             method=scope["method"],
@@ -75,7 +82,7 @@ class AzureGateway:
             query=query_of(scope["query_string"]),
             vault_host=resolve_host(header(headers, b"host"), self._places),
             token=bearer_of(headers),
-            body=await receive_body(receive, self._interceptor.intake),
+            body=await receive_body(receive, account),
         )
         if login.is_login(path):
             return await self._interceptor.serve(
@@ -97,6 +104,10 @@ class AzureGateway:
         if is_large(request.body):
             await self._bodies.authenticate(call, Operation.UPDATE, request.path[0])
         return await serve_in_any_case(Vault(self._handle, call, request, self._places), _SERVED[request.path[0]])
+
+
+def _encode(response: AzureResponse) -> bytes:
+    return b"" if response.body is None else dumps(response.body).encode()
 
 
 def _call_of(source: tuple[Scope, AzureRequest], call_id: str) -> Call:

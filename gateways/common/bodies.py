@@ -10,9 +10,9 @@ import msgspec
 from holdfast.common import json_codec, json_worker
 from holdfast.core.pipeline.idempotency import start_deadline
 from holdfast.core.request import Operation, Request
-from holdfast.gateways.asgi import Receive
+from holdfast.gateways.asgi import Event, Receive
+from holdfast.gateways.common.accounts import UNCOUNTED_BODY_BYTES, CallAccount
 from holdfast.gateways.common.call import Call, request_of
-from holdfast.gateways.common.interceptor import Intake
 from holdfast.gateways.common.limits import (
     RECEIVED_BYTES_MAX,
     UNAUTHENTICATED_BYTES_MAX,
@@ -71,17 +71,23 @@ class BodyParser:
         return parsed, msgspec.structs.replace(call, timeout_s=deadline.remaining_s())
 
 
-async def receive_body(receive: Receive, intake: Intake, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:
+async def receive_body(receive: Receive, account: CallAccount, bytes_max: int = RECEIVED_BYTES_MAX) -> bytes:
     """Receive the complete body. Raises InvalidArgument if it is too large or times out, and Overloaded."""
     event = await receive()
     body: bytes = event.get("body", b"")
     if len(body) > bytes_max:
         raise _too_large(bytes_max)
-    if not event.get("more_body"):
-        return body
-    parts = [body]
-    size = len(body)
-    async with intake.receiving(receive) as counted:
+    if event.get("more_body"):
+        body = await _receive_parts(event, receive, account, bytes_max)
+    if len(body) > UNCOUNTED_BODY_BYTES:
+        await account.hold_body(body)
+    return body
+
+
+async def _receive_parts(event: Event, receive: Receive, account: CallAccount, bytes_max: int) -> bytes:
+    parts = []
+    size = 0
+    async with account.receiving(event, receive) as counted:
         while event.get("more_body"):
             event = await counted()
             if event["type"] == "http.disconnect":

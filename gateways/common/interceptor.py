@@ -10,8 +10,7 @@ import asyncio
 import contextlib
 import logging
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Protocol, TypeVar
 
 import msgspec
@@ -23,98 +22,16 @@ from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.reads.read_path import Decline, Outcome
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import Limit
-from holdfast.gateways.asgi import Event, Receive, Send
+from holdfast.core.shares.tally import Tally
+from holdfast.gateways.common.accounts import new_budget
 from holdfast.gateways.common.call import LISTENER_TIMEOUT_S, Call
 from holdfast.gateways.common.limits import (
-    ANSWER_BYTES_KEPT,
-    INCOMING_BYTES_MAX,
     REQUESTS_IN_FLIGHT_MAX,
     STALL_S,
     STREAMS_MAX,
-    TIMEOUT_S_MAX,
-    UNTAKEN_BYTES_MAX,
 )
-from holdfast.gateways.common.usage import Tally, Usage
+from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
-
-# Partly received messages share one limit, because their tokens are not verified yet.
-
-
-class Intake:
-    """Counts the bytes of all messages that are being received; one per node."""
-
-    def __init__(self, bytes_max: int = INCOMING_BYTES_MAX, *, held: Tally | None = None) -> None:
-        self._bytes_max = bytes_max
-        self._held = held or Tally()
-        self.limit = _limit_of("incoming_bytes", bytes_max, self._held)
-
-    @property
-    def held_bytes(self) -> int:
-        """The size of the messages that are being received."""
-        return self._held.total
-
-    @asynccontextmanager
-    async def receiving(self, receive: Receive) -> AsyncIterator[Receive]:
-        """Yield a `receive` that counts the bytes of one message until the block ends.
-
-        Raises Overloaded if the node buffers too much, and InvalidArgument if the message times out.
-        """
-        brought = 0
-
-        async def counted() -> Event:
-            nonlocal brought
-            event = await receive()
-            size = len(event.get("body", b""))
-            brought += size
-            self._held.add(size)
-            if size and self._held.total > self._bytes_max:
-                self.limit.note_reached()
-                raise Overloaded("this node's buffer for incoming requests is full; retry or use another node")
-            return event
-
-        try:
-            async with asyncio.timeout(TIMEOUT_S_MAX):
-                yield counted
-        except TimeoutError:
-            raise InvalidArgument("the message did not arrive in time: send it again") from None
-        finally:
-            self._held.add(-brought)
-
-
-class Outflow:
-    """Counts the bytes of responses until clients have received them; one per node.
-
-    kept: responses up to this size are never rejected.
-    """
-
-    def __init__(
-        self, bytes_max: int = UNTAKEN_BYTES_MAX, *, kept: int = ANSWER_BYTES_KEPT, held: Tally | None = None
-    ) -> None:
-        self._bytes_max = bytes_max
-        self._kept = kept
-        self._held = held or Tally()
-        self.limit = _limit_of("outgoing_bytes", bytes_max, self._held)
-
-    @property
-    def held_bytes(self) -> int:
-        """The size of the responses that are being sent."""
-        return self._held.total
-
-    def check(self, size: int) -> None:
-        """Raise Overloaded for a large response if too many bytes are unsent. Call this before `send`."""
-        if size > self._kept and self.held_bytes + size > self._bytes_max:
-            self.limit.note_reached()
-            raise Overloaded("this node's buffer for unsent responses is full; use another node")
-
-    async def send(self, send: Send, size: int, *events: Event) -> None:
-        """Send a response whose body has `size` bytes."""
-        self._held.add(size)
-        try:
-            for event in events:
-                await send(event)
-        finally:
-            self._held.add(-size)
-
 
 DEADLINE_GRACE_S = 1.0
 """Lower layers enforce deadlines themselves. A call that overruns its deadline by this much is cancelled here."""
@@ -177,15 +94,20 @@ class Interceptor:
         self._meter = meter
         self._runtime = runtime
         self.id_bytes = in_bulk(runtime.random_bytes)
-        self.intake = Intake(held=usage.incoming_bytes)
-        self.outflow = Outflow(held=usage.outgoing_bytes)
+        self.budget = budget = new_budget(usage)
         self._in_flight_max = in_flight_max
         self._streams_max = streams_max
         self._in_flight = usage.requests
         self._streams = usage.streams
         self._request_limit = _limit_of("open_requests", in_flight_max, usage.requests)
         self._stream_limit = _limit_of("streams", streams_max, usage.streams)
-        self.limits = self._request_limit, self._stream_limit, self.intake.limit, self.outflow.limit
+        self.limits = (
+            self._request_limit,
+            self._stream_limit,
+            budget.total.limit,
+            budget.incoming.limit,
+            budget.outgoing.limit,
+        )
         self._loop = asyncio.get_running_loop()
         self._running: dict[asyncio.Task[Any], tuple[float, float, Iterable[tuple[Entry, Call | Request]]]] = {}
         """The deadline and start time of each task, and the entry and metadata of its call or its batch of calls."""

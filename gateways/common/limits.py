@@ -21,11 +21,10 @@ INCOMING_BYTES_MAX = 256 * 1024 * 1024
 """The total size of partly received messages, and so the memory that unauthenticated clients can occupy."""
 
 UNTAKEN_BYTES_MAX = 512 * 1024 * 1024
-"""The total size of unsent responses. Beyond it, large responses are rejected with Overloaded."""
+"""The total size of unsent responses."""
 
-ANSWER_BYTES_KEPT = 4 * 1024 * 1024
-"""Responses up to this size are never rejected. That covers all responses to writes, which have already taken effect.
-"""
+CLIENT_BYTES_MAX = 1024 * 1024 * 1024
+"""The total memory of requests, responses and watches: half of the Helm chart's memory limit."""
 
 METADATA_BYTES_MAX = 16 * 1024
 """The largest metadata of one call."""

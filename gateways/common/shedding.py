@@ -274,6 +274,12 @@ def _target(scope: Scope, body: bytes) -> tuple[str, str]:
     return namespace, ""
 
 
+def describe_caller(scope: Scope) -> tuple[str, str, str, str]:
+    """Return the namespace, path, token and address of a request, as far as its headers show them."""
+    namespace, path = _target(scope, b"")
+    return namespace, path, _token(scope)[:TOKEN_BYTES_MAX].decode("latin-1").strip(), address_of(scope.get("client"))
+
+
 class LoadShedder:
     """An ASGI application around `app`. It rejects a request by raising Overloaded from `receive`, so each gateway
     returns the error in its own protocol.

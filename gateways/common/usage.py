@@ -4,56 +4,34 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-CELL_BYTES = 8
-
-
-class Tally:
-    """A sum with one cell for each process. A process writes only its own cell, so no lock is needed.
-
-    cells: 64-bit integers, in shared memory if there are several processes. own: the index of this process's cell.
-    """
-
-    __slots__ = ("_cells", "_own")
-
-    def __init__(self, cells: memoryview | None = None, own: int = 0) -> None:
-        self._cells = [0] if cells is None else cells
-        self._own = own
-
-    @property
-    def total(self) -> int:
-        """The amount that all processes use."""
-        return sum(self._cells)
-
-    def add(self, amount: int) -> None:
-        """Add to this process's amount."""
-        self._cells[self._own] += amount
-
-    def reset(self) -> None:
-        """Set this process's amount to zero."""
-        self._cells[self._own] = 0
+from holdfast.core.shares.tally import BUCKETS, CELL_BYTES, NamedTallies, Tally
 
 
 class Usage(NamedTuple):
-    """The requests and streams in progress, and the bytes of partly received requests and of unsent responses."""
+    """The requests and streams in progress, and the bytes in each pool of the byte budget."""
 
     requests: Tally
     streams: Tally
+    client_bytes: Tally
     incoming_bytes: Tally
     outgoing_bytes: Tally
+    tenant_bytes: NamedTallies
 
     @classmethod
     def private(cls) -> Usage:
         """Return the usage of a node with one process."""
-        return cls(*(Tally() for _ in cls._fields))
+        return cls(Tally(), Tally(), Tally(), Tally(), Tally(), NamedTallies())
 
     @classmethod
     def shared(cls, memory: memoryview, own: int) -> Usage:
         """Return one process's view of shared memory that has `shared_bytes` bytes. own: the process's index."""
         cells = memory.cast("q")
-        processes = len(cells) // len(cls._fields)
-        return cls(*(Tally(cells[start : start + processes], own) for start in range(0, len(cells), processes)))
+        processes = len(memory) // cls.shared_bytes(1)
+        end = (len(cls._fields) - 1) * processes
+        tallies = (Tally(cells[start : start + processes], own) for start in range(0, end, processes))
+        return cls._make((*tallies, NamedTallies(cells[end:], own)))
 
     @classmethod
     def shared_bytes(cls, processes: int) -> int:
         """Return the size of the shared memory for a number of processes."""
-        return len(cls._fields) * processes * CELL_BYTES
+        return (len(cls._fields) - 1 + BUCKETS) * processes * CELL_BYTES

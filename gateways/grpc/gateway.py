@@ -15,6 +15,7 @@ from google.protobuf.message import DecodeError, Message
 from google.rpc import code_pb2, error_details_pb2, status_pb2  # type: ignore[import-untyped]
 
 from holdfast.gateways.asgi import Event, Receive, Scope, Send
+from holdfast.gateways.common.accounts import UNCOUNTED_BODY_BYTES, CallAccount
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.interceptor import Interceptor, with_stall_timeout
 from holdfast.gateways.grpc.frames import PREFIX_BYTES, Encoded, Frames, check_size, frame, is_one_plain_message
@@ -86,31 +87,38 @@ class GrpcGateway:
             await send_error(send, 505, "gRPC requires HTTP/2: configure the load balancer to use it to the nodes")
             return
         rpc = self._methods.get(scope["path"])
-        try:
-            if rpc is None:
-                await Frames(receive, "").begun()
-                raise Unimplemented("this node does not implement the method; the client may be newer than the node")
-            if rpc.entry.stream_s is not None:
-                await self._stream(rpc, scope, receive, send)
+        with CallAccount(self._interceptor.budget, scope) as account:
+            try:
+                if rpc is None:
+                    await Frames(receive, "").begun()
+                    raise Unimplemented(
+                        "this node does not implement the method; the client may be newer than the node"
+                    )
+                if rpc.entry.stream_s is not None:
+                    await self._stream(rpc, scope, receive, send, account)
+                    return
+                message = await self._message(rpc, scope, receive, account)
+                reply = await self._interceptor.serve(rpc.entry, call_of, scope, rpc.handle, message)
+                body = frame(*reply.parts) if type(reply) is Encoded else frame(reply.SerializeToString())
+                del reply  # free its memory while the client reads the body
+                await account.hold_response(len(body))
+            except HoldfastError as error:
+                await send(
+                    {"type": "http.response.start", "status": 200, "headers": [CONTENT_TYPE, *status_headers(error)]}
+                )
+                await send({"type": "http.response.body", "body": b""})
                 return
-            message = await self._message(rpc, scope, receive)
-            reply = await self._interceptor.serve(rpc.entry, call_of, scope, rpc.handle, message)
-            body = frame(*reply.parts) if type(reply) is Encoded else frame(reply.SerializeToString())
-            del reply  # free its memory while the client reads the body
-            self._interceptor.outflow.check(len(body))
-        except HoldfastError as error:
-            await send(
-                {"type": "http.response.start", "status": 200, "headers": [CONTENT_TYPE, *status_headers(error)]}
-            )
-            await send({"type": "http.response.body", "body": b""})
-            return
-        await self._interceptor.outflow.send(send, len(body), _START, {"type": "http.response.body", "body": body}, _OK)
+            await send(_START)
+            await send({"type": "http.response.body", "body": body})
+            await send(_OK)
 
-    async def _stream(self, rpc: Rpc, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _stream(self, rpc: Rpc, scope: Scope, receive: Receive, send: Send, account: CallAccount) -> None:
         """Serve a streaming call. An error before the first response is raised; a later one goes in the trailers."""
         started = False
         frames = Frames(receive, _encoding(scope)) if rpc.client_streams else None
-        message: Any = await self._message(rpc, scope, receive) if frames is None else _parse_messages(rpc, frames)
+        message: Any = (
+            await self._message(rpc, scope, receive, account) if frames is None else _parse_messages(rpc, frames)
+        )
 
         async def put(reply: Message) -> None:
             nonlocal started
@@ -146,21 +154,18 @@ class GrpcGateway:
         await send({"type": "http.response.body", "body": b""})
         await send(end)
 
-    async def _message(self, rpc: Rpc, scope: Scope, receive: Receive) -> Message:
+    async def _message(self, rpc: Rpc, scope: Scope, receive: Receive, account: CallAccount) -> Message:
         """Receive and parse the single message of a call. It nearly always arrives in one event."""
         event = await receive()
         body: bytes = event.get("body", b"")
         if is_one_plain_message(body):
-            return _parse(rpc, body[PREFIX_BYTES:])
-        held: Event | None = event
-
-        async def rest() -> Event:
-            nonlocal held
-            first, held = held, None
-            return await receive() if first is None else first
-
-        async with self._interceptor.intake.receiving(rest) as counted:
-            return _parse(rpc, await Frames(counted, _encoding(scope)).one())
+            body = body[PREFIX_BYTES:]
+        else:
+            async with account.receiving(event, receive) as counted:
+                body = await Frames(counted, _encoding(scope)).one()
+        if len(body) > UNCOUNTED_BODY_BYTES:
+            await account.hold_body(body)
+        return _parse(rpc, body)
 
 
 def _parse(rpc: Rpc, data: bytes) -> Message:

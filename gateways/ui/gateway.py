@@ -11,9 +11,7 @@ from functools import cached_property
 from pathlib import Path
 
 from holdfast.gateways.asgi import Event, Receive, Scope, Send
-from holdfast.gateways.common.interceptor import Outflow
 from holdfast.gateways.http.exchange import send_error
-from holdfast.proto.errors import Overloaded
 
 BUNDLE = Path(__file__).with_name("static")
 
@@ -99,7 +97,7 @@ class UiGateway:
             for path in bundle.glob("*")
             if path.suffix in _CONTENT_TYPES
         }
-        self._outflow = Outflow(UNSENT_BYTES_MAX, kept=0)
+        self._unsent_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  (ASGI)
         """Serve one request for which `is_ui_request` is true."""
@@ -129,10 +127,13 @@ class UiGateway:
         await self._respond(send, 200, headers, b"" if scope["method"] == "HEAD" else body)
 
     async def _respond(self, send: Send, status: int, headers: list[tuple[bytes, bytes]], body: bytes = b"") -> None:
-        try:
-            self._outflow.check(len(body))
-        except Overloaded as error:
-            await send_error(send, 503, error.message)
+        if self._unsent_bytes + len(body) > UNSENT_BYTES_MAX:
+            await send_error(send, 503, "this node's buffer for unsent responses is full; use another node")
             return
         start = {"type": "http.response.start", "status": status, "headers": headers}
-        await self._outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
+        self._unsent_bytes += len(body)
+        try:
+            await send(start)
+            await send({"type": "http.response.body", "body": body})
+        finally:
+            self._unsent_bytes -= len(body)

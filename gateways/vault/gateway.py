@@ -18,6 +18,7 @@ from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_r
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send
+from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, address_of, request_of
 from holdfast.gateways.common.elections import Elections
@@ -108,32 +109,41 @@ class VaultGateway:
         """Serve one request."""
         headers = headers_of(scope["headers"])
         route = ResolvedRoute()
-        try:
-            path = path_of(scope["raw_path"])
-            is_stale = headers.get("consistency") == Consistency.STALE
-            consistency = Consistency.STALE if is_stale else Consistency.LINEARIZABLE
-            route = await self._resolve(headers.get("namespace", ""), path, consistency)
-            reply = await self._serve(scope, headers, path, route, receive, send)
-            if reply is not None:
-                self._interceptor.outflow.check(len(reply.body))
-        except DownloadAborted:
-            raise  # the server aborts the stream, which signals the failure to the client
-        except HoldfastError as error:
-            reply = error_response(error, await self._resolve_again(route), scope["method"])
-        if reply is None:
-            return
-        if reply.status == 204 and scope["method"] == "HEAD" and route in _ACME_NONCE:
-            reply = reply._replace(status=200)  # RFC 8555, 7.2
-        body = b"" if scope["method"] == "HEAD" else reply.body
-        start = {"type": "http.response.start", "status": reply.status, "headers": response_headers(reply)}
-        await self._interceptor.outflow.send(send, len(body), start, {"type": "http.response.body", "body": body})
+        with CallAccount(self._interceptor.budget, scope) as account:
+            try:
+                path = path_of(scope["raw_path"])
+                is_stale = headers.get("consistency") == Consistency.STALE
+                consistency = Consistency.STALE if is_stale else Consistency.LINEARIZABLE
+                route = await self._resolve(headers.get("namespace", ""), path, consistency)
+                reply = await self._serve(scope, headers, path, route, receive, send, account)
+                if reply is not None:
+                    await account.hold_response(len(reply.body))
+            except DownloadAborted:
+                raise  # the server aborts the stream, which signals the failure to the client
+            except HoldfastError as error:
+                reply = error_response(error, await self._resolve_again(route), scope["method"])
+            if reply is None:
+                return
+            if reply.status == 204 and scope["method"] == "HEAD" and route in _ACME_NONCE:
+                reply = reply._replace(status=200)  # RFC 8555, 7.2
+            body = b"" if scope["method"] == "HEAD" else reply.body
+            start = {"type": "http.response.start", "status": reply.status, "headers": response_headers(reply)}
+            await send(start)
+            await send({"type": "http.response.body", "body": body})
 
     async def _resolve_again(self, route: ResolvedRoute) -> ResolvedRoute:
         """Return a served request's route. A secondary may have received its mount from the primary meanwhile."""
         return route if route.engine else await self._resolve(route.namespace, route.path, Consistency.STALE)
 
     async def _serve(
-        self, scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedRoute, receive: Receive, send: Send
+        self,
+        scope: Scope,
+        headers: Mapping[str, str],
+        path: str,
+        route: ResolvedRoute,
+        receive: Receive,
+        send: Send,
+        account: CallAccount,
     ) -> VaultResponse | None:
         """Return the response, or None if it was already streamed."""
         method = scope["method"]
@@ -147,7 +157,7 @@ class VaultGateway:
         if path in SNAPSHOT_PATHS:
             stream = partial(serve_snapshot, self._snapshots, method, path, receive, query=scope["query_string"])
             return await self._interceptor.serve(SNAPSHOT_ENTRY, call_from, source, stream, send)
-        body = await self._body(receive, path)
+        body = await receive_body(receive, account, _BODY_BYTES_MAX.get(path, RECEIVED_BYTES_MAX))
         deferred = method in WITH_BODY and path not in _UNCOUNTED and is_large(body)
         parsed = _parse(scope, headers, path, route, b"" if deferred else body)
         if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
@@ -160,9 +170,6 @@ class VaultGateway:
             reply = partial(self._serve_large, body, partial(run, _parse, scope, headers, path, route))
             return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
-
-    async def _body(self, receive: Receive, path: str) -> bytes:
-        return await receive_body(receive, self._interceptor.intake, _BODY_BYTES_MAX.get(path, RECEIVED_BYTES_MAX))
 
     async def _serve_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call

@@ -27,6 +27,9 @@ from holdfast.storage.keyring import Keyring
 RECENT_RECORDS_MAX, RECENT_RECORD_BYTES_MAX = 2048, 4096
 """The number and size of the records that a worker remembers. A request reads its records twice to validate them."""
 
+FETCHES_MAX = 64
+"""The number of records that a worker requests at once. The byte budget counts a record only after it has arrived."""
+
 
 class ConsensusProxy:
     """The part of `Consensus` that `Core` uses in a worker. A worker holds no lease and sees no pending proposals."""
@@ -38,6 +41,7 @@ class ConsensusProxy:
         """The requests that wait for a read barrier that has not been sent yet."""
         self._next_timeout_s = 0.0
         self._tasks = BackgroundTasks()
+        self._fetches = asyncio.Semaphore(FETCHES_MAX)
         self._recent: OrderedDict[bytes, list[Record | None]] = OrderedDict()
         """Recently read records by key. The list is empty during the read, so a change meanwhile removes it too."""
         self._delays: Sequence[bool] = (False, False)
@@ -80,7 +84,8 @@ class ConsensusProxy:
         recent = self._recent[key] = []
         if len(self._recent) > RECENT_RECORDS_MAX:
             self._recent.popitem(last=False)
-        fields = await self._link.call("get", key)
+        async with self._fetches:
+            fields = await self._link.call("get", key)
         record = None if fields is None else Record(*fields)
         if record is None or len(record.value) <= RECENT_RECORD_BYTES_MAX:
             recent.append(record)
@@ -91,7 +96,7 @@ class ConsensusProxy:
         self._recent.clear()
 
     async def values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        """Return the values of several records."""
+        """Return the values of several records for a `BulkView`. One that is too large for it is truncated."""
         values: list[bytes | None] = await self._link.call("values", keys)
         return values
 

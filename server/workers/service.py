@@ -32,6 +32,7 @@ from holdfast.server.workers.messages import NodeHints
 from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
+from holdfast.storage.bulk_view import RECORD_BYTES_MAX
 from holdfast.storage.feature_level import SEAL_KEY, level_of
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
@@ -144,7 +145,8 @@ class WorkerService:
             self._link.notify("applied", revision, changed)
 
     def _values(self, keys: Sequence[bytes]) -> list[bytes | None]:
-        return [None if record is None else record.value for record in map(self._parts.read, keys)]
+        end = RECORD_BYTES_MAX + 1  # enough for the batch to skip the record
+        return [None if record is None else record.value[:end] for record in map(self._parts.read, keys)]
 
     def _send_keys(self) -> None:
         """Send the data keys if they have changed. Raises Sealed, also if the node was unsealed again meanwhile."""

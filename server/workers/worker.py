@@ -27,6 +27,7 @@ from holdfast.core.watch import Watches
 from holdfast.gateways.asgi import App, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.batched_reads import BatchedReads
+from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.common.usage import Usage
 from holdfast.gateways.grpc.gateway import GrpcGateway
@@ -191,7 +192,11 @@ class Worker:
         relayed = path.startswith(("/v1/sys/", "/holdfast.v1.", "/grpc.")) and path not in self._methods
         if self._assignment.config.aws.replicas_only:  # only the main process knows the cluster's replication role
             relayed = relayed or any(name == TARGET for name, _ in scope["headers"])
-        await (self._relay if relayed else self._local)(scope, receive, send)
+        if not relayed:
+            await self._local(scope, receive, send)
+            return
+        with CallAccount(self._interceptor.budget, scope) as account:
+            await self._relay(scope, receive, partial(account.send_relayed, send))
 
     async def serve(self) -> None:
         """Get the keys and accept connections. When dismissed, finish the calls in progress and the audit chains."""

@@ -15,7 +15,7 @@ from holdfast.gateways.aws import responses as aws
 from holdfast.gateways.aws.gateway import AwsGateway
 from holdfast.gateways.aws.names import AwsConfig
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.common.interceptor import Interceptor, Outflow
+from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.grpc.frames import frame
 from holdfast.gateways.grpc.rpc import methods_of, rpc
 from holdfast.gateways.vault import responses as vault
@@ -75,7 +75,8 @@ async def test_grpc_large_responses_are_rejected_under_backpressure(tmp_path: Pa
         served(tmp_path, methods_of(SERVICE, answering)) as front,
         front.channel() as channel,
     ):
-        outflow = front.interceptor.outflow = Outflow(bytes_max=3 * MIB, kept=MIB // 2)
+        outflow = front.interceptor.budget.outgoing
+        outflow.limit.capacity = 3 * MIB
         ask = channel.unary_unary(PATH)
         silent, refused = [], None
         while refused is None:
@@ -85,12 +86,12 @@ async def test_grpc_large_responses_are_rejected_under_backpressure(tmp_path: Pa
             except grpc.aio.AioRpcError as error:
                 refused = error.code()
         assert refused is grpc.StatusCode.RESOURCE_EXHAUSTED
-        assert outflow.held_bytes < 3 * MIB
+        assert outflow.held.total < 3 * MIB
         answering.size = 1
         await ask(b"")
         for writer in silent:
             writer.close()
-        while outflow.held_bytes:  # noqa: ASYNC110
+        while outflow.held.total:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         answering.size = MIB
         assert len(await ask(b"")) > MIB
@@ -119,7 +120,7 @@ async def test_http_large_responses_are_rejected_under_backpressure(
 
     async def send(event: Event) -> None:
         if "status" in event:
-            held.append((event["status"], interceptor.outflow.held_bytes))
+            held.append((event["status"], interceptor.budget.outgoing.held.total))
 
     scope = {
         "method": "GET",
@@ -130,7 +131,7 @@ async def test_http_large_responses_are_rejected_under_backpressure(
         "extensions": {},
     }
     await gateway(scope, receive, send)
-    interceptor.outflow = Outflow(bytes_max=MIB - 1, kept=0)
+    interceptor.budget.outgoing.limit.capacity = MIB - 1
     await gateway(scope, receive, send)
     (status, size), (refused, _) = held
     assert status == 200

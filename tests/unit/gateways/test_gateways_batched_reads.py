@@ -222,8 +222,12 @@ async def test_the_wait_for_a_leader_ends_within_the_clients_deadline(timeout_ms
         assert sum(waits) <= timeout_ms / 1000
 
 
-async def test_a_response_that_the_client_does_not_accept_is_counted():
+@pytest.mark.parametrize("has_room", [True, False])
+async def test_a_response_that_the_client_does_not_accept_is_counted_or_rejected(has_room):
     async with warm("h2") as (front, _):
+        await put(front, "a", "x" * 20_000)
+        unsent = front.interceptor.budget.outgoing.limit
+        unsent.capacity = 30_000 if has_room else 10_000
         client = h2.connection.H2Connection()
         client.initiate_connection()
         client.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
@@ -234,7 +238,8 @@ async def test_a_response_that_the_client_does_not_accept_is_counted():
             writer.write(client.data_to_send())
             await reader.readuntil(b"no-store")
             assert not front.general_calls
-            assert front.interceptor.outflow.held_bytes > 0
+            assert (unsent.in_use() > 20_000) == has_room
+            assert bool(unsent.reached) != has_room
 
 
 async def test_an_audit_failure_leaves_no_reference_cycle():

@@ -15,7 +15,6 @@ from grpc_reflection.v1alpha import reflection_pb2
 from support.gateway import Served, served
 
 from holdfast.gateways.common.call import Call
-from holdfast.gateways.common.interceptor import Intake
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX
 from holdfast.gateways.grpc.reflection import Reflection
 from holdfast.gateways.grpc.rpc import methods_of, rpc, streaming_rpc
@@ -140,12 +139,12 @@ async def test_one_mebibyte_message_passes_and_oversized_one_is_rejected(tmp_pat
 
 async def test_partial_messages_use_bounded_memory(tmp_path: Path) -> None:
     async with serving(tmp_path) as (front, channel, _):
-        front.interceptor.intake = Intake(bytes_max=100_000)
+        front.interceptor.budget.incoming.limit.capacity = 100_000
         filler = pb.SaveSnapshotResponse(data=b"x" * (1 << 20)).SerializeToString()
         for begin in (lambda: ask(channel, "x", filler), lambda: channel.unary_stream(SAVE)(filler).read()):
             code, message, _reason = await refusal(begin())  # one at a time, or the other would hold bytes
             assert (code, "incoming requests is full" in message) == (grpc.StatusCode.RESOURCE_EXHAUSTED, True)
-            assert front.interceptor.intake.held_bytes == 0
+            assert front.interceptor.budget.total.held.total == 0
         assert await ask(channel, "x") == b"\x12\x01x"
 
 

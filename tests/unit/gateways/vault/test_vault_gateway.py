@@ -14,22 +14,22 @@ from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.common.call import VAULT_MODE
-from holdfast.gateways.common.interceptor import Intake, Interceptor
+from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import NotFound, ShareRejected
 
 
-@pytest.mark.parametrize(("bytes_max", "status"), [(1_000, 429), (3_000, 204)])
+@pytest.mark.parametrize(("bytes_max", "status"), [(10_000, 429), (30_000, 204)])
 async def test_partial_bodies_use_bounded_memory(bytes_max: int, status: int) -> None:
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
-    interceptor.intake = Intake(bytes_max)
+    interceptor.budget.incoming.limit.capacity = bytes_max
 
     async def handle(request: Request) -> Response:
-        assert len(request.data["a"]) == 1_500
+        assert len(request.data["a"]) == 15_000
         return Response()
 
     unused: Any = None
-    body, sent = b'{"a":"%b"}' % (b"x" * 1_500), list[Event]()
+    body, sent = b'{"a":"%b"}' % (b"x" * 15_000), list[Event]()
     parts = iter([body[:100], body[100:900], body[900:]])
 
     async def receive() -> Event:
@@ -39,9 +39,16 @@ async def test_partial_bodies_use_bounded_memory(bytes_max: int, status: int) ->
     async def send(event: Event) -> None:
         sent.append(event)
 
-    scope = {"method": "POST", "raw_path": b"/v1/a/b", "query_string": b"", "headers": [], "extensions": {}}
+    scope = {
+        "method": "POST",
+        "path": "/v1/a/b",
+        "raw_path": b"/v1/a/b",
+        "query_string": b"",
+        "headers": [],
+        "extensions": {},
+    }
     await VaultGateway(interceptor, handle, unused, unused, lambda: "")(scope, receive, send)
-    assert (sent[0]["status"], interceptor.intake.held_bytes) == (status, 0)
+    assert (sent[0]["status"], interceptor.budget.total.held.total) == (status, 0)
 
 
 @pytest.mark.parametrize(("path", "status"), [("sys/unseal", 400), ("secret/x", 204)])
