@@ -267,7 +267,8 @@ class PeriodicWork:
         period_s = PERIOD_S_MIN
         try:
             period_s = max(PERIOD_S_MIN, float(self._working[mount.kind, mount.type].period_s()))
-            more = await self._run_step(step, *task)
+            pauses_s = [period_s]
+            more = await self._run_step(step, *task, wake_in=pauses_s.append)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
@@ -278,9 +279,11 @@ class PeriodicWork:
             schedule.due_s = self._runtime.monotonic() + pause_s
             return
         schedule.failures = 0
-        schedule.due_s = self._runtime.monotonic() + (0 if more else period_s)
+        schedule.due_s = self._runtime.monotonic() + (0 if more else min(pauses_s))
 
-    async def _run_step(self, step: PeriodicStep, scope: Scope, mount_path: str, mount: Mount) -> bool:
+    async def _run_step(
+        self, step: PeriodicStep, scope: Scope, mount_path: str, mount: Mount, *, wake_in: Callable[[float], None]
+    ) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = Transaction(self._consensus, self._barrier())
         effects: list[tuple[str, str]] = []
@@ -299,6 +302,7 @@ class PeriodicWork:
             vault_mode=await is_vault_mode(txn),
             subrequest_as=partial(self._run_subrequest, scope),
             extend_timeout=extend_timeout,
+            wake_in=wake_in,
         )
         async with asyncio.timeout(PERIODIC_CALL_S) as timeout:
             work = step(context, txn.view(mount.records(scope)))

@@ -46,6 +46,7 @@ class PeriodicContext:
     vault_mode: whether Vault mode is on.
     subrequest_as: like `HandlerContext.subrequest`, under the current policies of the given requester.
     extend_timeout: gives the calls in a `with` block this many seconds, in addition to the step's timeout.
+    wake_in: asks for the next step after this many seconds, if that is sooner than the period.
     """
 
     now: datetime
@@ -57,6 +58,7 @@ class PeriodicContext:
     vault_mode: bool = False
     subrequest_as: SubrequestAs = deny_subrequest
     extend_timeout: Callable[[float], AbstractContextManager[object]] = nullcontext
+    wake_in: Callable[[float], None] = lambda _seconds: None
 
 
 class Periodic(Protocol):

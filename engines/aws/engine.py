@@ -379,7 +379,7 @@ class AwsEngine:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due step of a key rotation, or repeat the deletion of a user."""
         steps = {STATIC: self._static.run_step, CONFIG: self._root.run_step, USERS: self._remove_user}
-        return await do_first_due(context, view, steps)
+        return await do_first_due(context, view, steps) or await self._static.expedite(context, view)
 
     async def _remove_user(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         root = await load_root(view, vault_mode=context.vault_mode)

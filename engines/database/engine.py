@@ -740,7 +740,8 @@ class DatabaseEngine:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or a root password."""
         steps = {STATIC: self._static.rotate_if_due, CONFIG: self._root.run_step}
-        return await do_next_due(context, view, steps, _find_connection_name)
+        worked = await do_next_due(context, view, steps, _find_connection_name)
+        return worked or await self._static.expedite(context, view)
 
 
 async def _find_server(context: LeaseContext, view: StorageView) -> str | None:

@@ -349,7 +349,8 @@ class LdapEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due rotation of a static role's password or the root password."""
-        return await do_first_due(context, view, {STATIC: self._static.run_step, CONFIG: self._root.run_step})
+        steps = {STATIC: self._static.run_step, CONFIG: self._root.run_step}
+        return await do_first_due(context, view, steps) or await self._static.expedite(context, view)
 
 
 async def _find_server(context: LeaseContext, view: StorageView) -> str | None:

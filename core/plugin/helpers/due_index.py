@@ -56,6 +56,22 @@ async def first_due(view: StorageView, now: float) -> tuple[str, str, str] | Non
     return None
 
 
+async def list_upcoming(view: StorageView, now: float, folder: str, limit: int) -> list[str]:
+    """Return the names of up to `limit` records of a folder in the next two slots, which are not due yet."""
+    slot = int(now // SLOT_S)
+    pending = [f"{DUE}/{slot + 1}/", f"{DUE}/{slot + 2}/"]
+    names: list[str] = []
+    while pending and len(names) < limit:
+        path = pending.pop(0)
+        if path.endswith("/"):
+            pending[:0] = [path + entry for entry in await view.list(path.removesuffix("/"), limit=limit)]
+            continue
+        scheduled_folder, _, name = path.split("/", 2)[2].partition(":")
+        if scheduled_folder == folder:
+            names.append(name)
+    return names
+
+
 async def do_first_due(context: PeriodicContext, view: StorageView, pieces: Mapping[str, Step]) -> bool:
     """Process the most overdue record, and return whether there was one.
 

@@ -346,6 +346,19 @@ async def test_deleted_static_role_leaves_no_orphaned_key() -> None:
     assert cloud.users["app"] == set()
 
 
+@pytest.mark.parametrize("period_s", [61, 65, 69])
+@pytest.mark.parametrize("name", ["app", "team/app"])
+async def test_static_role_rotates_when_its_ttl_ends(name: str, period_s: int) -> None:
+    config = {"url": "ldaps://ldap.example.com", "binddn": "cn=admin", "bindpass": "s3cr3t", "userdn": "ou=people"}
+    role = {"username": "app", "rotation_period": period_s}
+    rig = await mounted_node(LdapEngine(FakeDirectory()), {"config": config, f"static-role/{name}": role})
+    first = await rig.ask("read", f"ldap/static-cred/{name}")
+    for remaining_s in reversed(range(first["ttl"])):
+        await rig.jobs.run_periodic(after_s=1)
+        password = (await rig.ask("read", f"ldap/static-cred/{name}"))["password"]
+        assert (password != first["password"]) == (remaining_s == 0)
+
+
 async def test_a_scheduled_rotation_is_audited_once_and_only_when_it_succeeds() -> None:
     cloud, events = LostResponseAws(), list[tuple[str, str, str]]()
     role = {"username": "app", "rotation_period": "1h"}

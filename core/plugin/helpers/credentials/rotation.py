@@ -18,7 +18,7 @@ from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.helpers.credentials import schedule
-from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, succeeds
+from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, list_upcoming, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import (
@@ -31,9 +31,13 @@ from holdfast.core.plugin.side_effects import (
 )
 from holdfast.core.request import Response, SideEffect
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
+from holdfast.storage.inconsistency import isolated
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
 """The initial and the maximum backoff after a failed rotation, in seconds."""
+
+EXPEDITED_MAX = 100
+"""How many upcoming rotations a step reads. Further ones may wait for their slot."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -163,6 +167,25 @@ class Rotation(Generic[R, S]):
             view.delete(due_at(before.due, self.folder, name))
         save(view, f"{self.folder}/{name}", after)
         view.put(due_at(after.due, self.folder, name), b"")
+
+    async def expedite(self, context: PeriodicContext, view: StorageView) -> bool:
+        """Make rotations due whose time has come before their slot, and return whether there were any.
+
+        Clients read again when `ttl` ends, and wait for the new password for less than a slot and a period.
+        """
+        now = context.now.timestamp()
+        found = False
+        for name in await list_upcoming(view, now, self.folder, EXPEDITED_MAX):
+            async with isolated(view):  # a damaged record is rescheduled by its own step
+                role = await find(view, f"{self.folder}/{name}", self.kind)
+                if role is None or role.next_password or role.tries:
+                    continue
+                if role.due > now:
+                    context.wake_in(role.due - now)
+                elif role.due > now // SLOT_S * SLOT_S:  # otherwise its slot has passed, and the entry is a retry
+                    self._store(view, name, role, msgspec.structs.replace(role, due=now - SLOT_S))
+                    found = True
+        return found
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Run the next due step of an account's password rotation: store a new password, or set it externally.

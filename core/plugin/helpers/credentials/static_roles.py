@@ -48,6 +48,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         super().__init__(path, kind, "static role", name, tree=tree)
         self._rotation = Rotation(path, kind, self._system, self._new, self._set, self._adapt, self._destination)
         self.run_step = self._rotation.run_step
+        self.expedite = self._rotation.expedite
         self.attention = check_records(f"{path}/", kind, self._inspect)
         self.rotated_records = RotatedRecords(
             path=f"{path}/",
