@@ -35,6 +35,7 @@ PRECONDITIONS = (
 CHANGES: Mapping[str, Sequence[Change]] = {
     "0.5.0": (
         Change("credentials of other namespaces", _CLIENTS),
+        Change("Helm upgrades", _DEPLOYMENT),
         Change("clients of two sites", _CLIENTS),
         Change("initialization with a seal", _CLIENTS),
         Change(
