@@ -88,6 +88,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
             "Check the environment of agents and applications too. To connect directly, add the cluster to NO_PROXY.",
         ),
         Change("VAULT_ADDR without a port", _CLIENTS),
+        Change("distance and slow disks", _DEPLOYMENT),
         Change("names and timeouts", _DEPLOYMENT),
         Change("sys/capabilities", _CLIENTS),
         Change(
