@@ -1,6 +1,7 @@
 """The rows of the node's own connections: audit devices, seals, snapshots and other nodes."""
 
 import asyncio
+import contextlib
 import os
 import secrets
 import ssl
@@ -63,6 +64,8 @@ async def _seal(kind: str, cell: Cell) -> Call:
     }[kind]
     providers = {kind: {"type": kind, **credentials}}
     node = await cell.node(kind, seal={"provider_check_interval": "1h", "providers": providers})
+    with contextlib.suppress(CallFailed):  # a failed cell may have left it
+        await node.ask("delete", f"sys/seal-provider/{kind}")
 
     async def call() -> None:
         await node.write(f"sys/seal-provider/{kind}", type=kind, priority=1, parameters=parameters)

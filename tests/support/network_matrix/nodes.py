@@ -94,7 +94,10 @@ class Node:
 
     async def _launch(self, command: Any) -> None:
         with (self.directory / "log").open("a") as log:
-            self.process = subprocess.Popen(command, env=self.environment, stdout=log, stderr=log)  # noqa: ASYNC220
+            # Linux may share the processors by session, and a busy machine would then starve all nodes together.
+            self.process = subprocess.Popen(  # noqa: ASYNC220
+                command, env=self.environment, stdout=log, stderr=log, start_new_session=True
+            )
 
         async def settle() -> None:
             if self.process.poll() is None:
