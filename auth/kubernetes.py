@@ -17,7 +17,7 @@ from urllib.parse import quote
 import jwt
 import msgspec
 
-from holdfast.auth.common.http_client import check_http_url, fetch_json, is_http_url, trust_of
+from holdfast.auth.common.http_client import check_http_url, fetch_json, is_http_url, query_json, trust_of
 from holdfast.auth.common.jwt_claims import verify_jwt
 from holdfast.auth.common.jwt_keys import read_public_key
 from holdfast.auth.common.rejections import LoginRejected, login_path
@@ -25,6 +25,7 @@ from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matche
 from holdfast.auth.common.settings import Settings
 from holdfast.common import insecure
 from holdfast.common.insecure import Risk, url_risks
+from holdfast.core.outbound.threads import Slot, run_on_loop
 from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
@@ -203,7 +204,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     if config.pem_keys:
         verify_jwt(token, [read_public_key(pem, "pem_keys") for pem in config.pem_keys], ())
     try:
-        ca_pem, reviewer, review_result = await ctx.compute(_review, config, token, role.audience)
+        ca_pem, reviewer, review_result = await ctx.compute(run_on_loop, _review, config, token, role.audience)
     except Unavailable as error:
         if not ctx.like_vault:
             raise
@@ -232,16 +233,18 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     return role.params.login(alias, display_name=f"{namespace}-{account}", metadata=metadata, renewal_data=renewal_data)
 
 
-def _review(config: Config, token: str, audience: str) -> tuple[str, str, tuple[str, str, str] | None]:
-    """Review a token. Return the CA and the reviewer's token that were used, and the result of `reviewed`. Blocks."""
+async def _review(
+    slot: Slot, config: Config, token: str, audience: str
+) -> tuple[str, str, tuple[str, str, str] | None]:
+    """Review a token. Return the CA and the reviewer's token that were used, and the result of `reviewed`."""
     host, ca_pem, pod_token = config.kubernetes_host, config.kubernetes_ca_cert, ""
     if not config.disable_local_ca_jwt:
-        ca_pem, pod_token = read_pod_credentials(host, ca_pem)
+        ca_pem, pod_token = read_pod_credentials(host, ca_pem)  # Kubernetes keeps these files in memory
     if pod_token and not config.token_reviewer_jwt:
         with contextlib.suppress(Rejected):  # the pod may lack the permission that the clients have
-            return ca_pem, pod_token, reviewed(host, ca_pem, pod_token, token, audience)
+            return ca_pem, pod_token, await reviewed(slot, host, ca_pem, pod_token, token, audience)
     reviewer = config.token_reviewer_jwt or token
-    return ca_pem, reviewer, reviewed(host, ca_pem, reviewer, token, audience)
+    return ca_pem, reviewer, await reviewed(slot, host, ca_pem, reviewer, token, audience)
 
 
 def _try_api_server(config: Config) -> None:
@@ -304,8 +307,10 @@ def _read_metadata(host: str, ca_pem: str, reviewer: str, path: str, field: str)
         raise Rejected(f"{_WHO} returned malformed {field}") from None
 
 
-def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -> tuple[str, str, str] | None:
-    """Review a token and return its service account's namespace, name and UID. Blocks. Raises Unavailable.
+async def reviewed(
+    slot: Slot, host: str, ca_pem: str, reviewer: str, token: str, audience: str
+) -> tuple[str, str, str] | None:
+    """Review a token and return its service account's namespace, name and UID. Raises Unavailable.
 
     Returns None if the token is invalid, is not a service account's, or lacks the audience.
     """
@@ -316,7 +321,7 @@ def reviewed(host: str, ca_pem: str, reviewer: str, token: str, audience: str) -
     presented = (("Authorization", f"Bearer {reviewer}"),)
     rejections = (401,) if reviewer == token else ()  # an invalid token cannot review itself
     url = f"{host.rstrip('/')}{_REVIEW}"
-    status = fetch_json(_WHO, url, ca_pem, body, presented, rejections, read_only=True).get("status")
+    status = (await query_json(slot, _WHO, url, ca_pem, body, presented, rejections)).get("status")
     if not isinstance(status, dict) or status.get("authenticated") is not True:
         return None
     if audience and audience not in (status.get("audiences") or ()):  # a server without audience support returns none

@@ -13,6 +13,7 @@ import http.client
 import io
 import logging
 import math
+import re
 import socket
 import ssl
 import time
@@ -34,6 +35,13 @@ USER_AGENT = "holdfast"
 
 _HEADER_BYTES_MAX = 256 * 1024
 _CHUNK_BYTES = 16 * 1024
+_NONBLOCKING_SEND_BYTES = 12 * 1024
+"""Fits into the send buffer of an idle socket."""
+_NONBLOCKING_RECEIVE_BYTES = 16 * 1024
+"""Limits the time that an event loop spends on one response."""
+_TIMER_SLACK_S = 0.01
+"""An event loop's timers may fire early, and a deadline would then look like an outage."""
+_WORD = re.compile(r"[!-~]+")
 _X509_HAS_EXPIRED = 10
 _FAILURES = (OSError, ValueError, http.client.HTTPException, urllib3.exceptions.HTTPError)
 
@@ -180,7 +188,7 @@ class Connection:
         timeout_s: for TCP, and again for the proxy's tunnel and TLS. total_s: for everything, with the name lookup.
         """
         self._meter.start(total_s, timeout_s)
-        with self._closed_on_failure():
+        with self.closed_on_failure():
             stream = self._open_socket()
             self._meter.start(min(timeout_s, self._meter.remaining_s()), timeout_s)
             self._establish(stream)
@@ -207,7 +215,7 @@ class Connection:
             target = self._origin + target
             sent.update(self._proxy.headers)
         self._meter.start(limits.total_s, limits.idle_s)
-        with self._closed_on_failure():
+        with self.closed_on_failure():
             connection = self._http
             if connection is None or (self._used and not connection.is_connected):
                 connection = self._establish(self._open_socket())
@@ -223,6 +231,32 @@ class Connection:
             if len(content) > limits.bytes_max:
                 self.close()
             return _limited(response.status, response.headers, content, limits)
+
+    def prepare(
+        self, method: str, target: str, *, limits: Limits, body: bytes, headers: Mapping[str, str]
+    ) -> Exchange | None:
+        """Return a request that an event loop can send, or None unless it is small and plain, and a socket is open.
+
+        headers: without Host, User-Agent and the framing.
+        """
+        if self._socket is None or (self._proxy is not None and not self._tunnels):
+            return None
+        host = f"[{self._host}]" if ":" in self._host else self._host.rstrip(".")
+        lines = [
+            f"{method} {target} HTTP/1.1",
+            f"Host: {host}" if self._port == self._default_port else f"Host: {host}:{self._port}",
+            "Accept-Encoding: identity",
+            f"User-Agent: {USER_AGENT}",
+            *(f"{name}: {value}" for name, value in headers.items()),
+            f"Content-Length: {len(body)}",
+        ]
+        text = "".join(lines)
+        if not (text.isascii() and text.isprintable() and _WORD.fullmatch(target)):
+            return None
+        message = "\r\n".join((*lines, "", "")).encode() + body
+        if len(message) > _NONBLOCKING_SEND_BYTES:
+            return None
+        return Exchange(self, self._socket, method, message, limits)
 
     def detach(self) -> socket.socket:
         """Hand the socket of `connect` to a caller that streams. The caller closes it."""
@@ -290,13 +324,74 @@ class Connection:
             yield body[start : start + _CHUNK_BYTES]
 
     @contextlib.contextmanager
-    def _closed_on_failure(self) -> Iterator[None]:
+    def closed_on_failure(self) -> Iterator[None]:
+        """Close the connection if the `with` block fails, and turn its error into HttpError."""
         try:
             with _translated("" if self._proxy is None else ", using the proxy"):
                 yield
         except BaseException:
             self.close()
             raise
+
+
+class Exchange:
+    """One request that waits on the event loop; see `Connection.prepare`. Its methods raise HttpError."""
+
+    def __init__(
+        self, connection: Connection, stream: socket.socket, method: str, message: bytes, limits: Limits
+    ) -> None:
+        self._connection = connection
+        self._socket = stream
+        self._method = method
+        self._message = message
+        self._limits = limits
+        self._received = bytearray()
+        self._meter = _Meter()
+        self._meter.start(limits.total_s, limits.idle_s)
+
+    async def start(self) -> Response | None:
+        """Send the request. Return the response if it is small and arrives at once; otherwise call `finish`."""
+        with self._connection.closed_on_failure():
+            timeout_s = self._meter.timeout_s()
+            self._socket.settimeout(0)
+            self._socket.sendall(self._message)
+            await _wait_readable(self._socket, timeout_s)
+            try:
+                return self._parse(_RecordingReader(self._socket, self._received))
+            except _WouldBlock:
+                return None
+
+    def finish(self) -> Response:
+        """Receive the rest of the response. Blocks."""
+        with self._connection.closed_on_failure():
+            rest = _ReplayingReader(self._socket, self._received)
+            self._meter.header_bytes = _HEADER_BYTES_MAX
+            return self._parse(_MeteredReader(rest, self._socket, self._meter))
+
+    def _parse(self, raw: io.RawIOBase) -> Response:
+        with http.client.HTTPResponse(_Received(b""), method=self._method) as response:  # type: ignore[arg-type]
+            response.fp = io.BufferedReader(raw)
+            response.begin()
+            self._meter.header_bytes = math.inf
+            content = _read(response, self._limits.bytes_max + 1)
+        is_too_large = len(content) > self._limits.bytes_max
+        if response.length and not is_too_large:
+            raise http.client.IncompleteRead(b"")
+        if response.will_close or is_too_large or response.status < 200:
+            self._connection.close()
+        return _limited(response.status, urllib3.HTTPHeaderDict(response.getheaders()), content, self._limits)
+
+
+async def _wait_readable(stream: socket.socket, timeout_s: float) -> None:
+    loop = asyncio.get_running_loop()
+    readable = asyncio.Event()
+    descriptor = stream.fileno()
+    loop.add_reader(descriptor, readable.set)
+    try:
+        async with asyncio.timeout(timeout_s + _TIMER_SLACK_S):
+            await readable.wait()
+    finally:
+        loop.remove_reader(descriptor)
 
 
 async def probe(address: str, port: int, host: str, target: str, *, tls: bool, limits: Limits) -> Response:
@@ -351,7 +446,7 @@ def _translated(suffix: str = "") -> Iterator[None]:
         raise translate(error, suffix) from None
 
 
-def _read(response: urllib3.HTTPResponse, size: int) -> bytes:
+def _read(response: urllib3.HTTPResponse | http.client.HTTPResponse, size: int) -> bytes:
     """Read up to `size` bytes. Only a read that finds the end of the body detects that the body is incomplete."""
     content = bytearray()
     while len(content) < size and (more := response.read(min(size - len(content), 4 * _CHUNK_BYTES))):
@@ -419,6 +514,42 @@ class _MeteredReader(io.RawIOBase):
     def close(self) -> None:
         self._raw.close()
         super().close()
+
+
+class _WouldBlock(Exception):
+    """The rest of a response needs a thread."""
+
+
+class _RecordingReader(io.RawIOBase):
+    """Reads what a non-blocking socket has, and keeps a copy, because http.client cannot resume parsing."""
+
+    def __init__(self, stream: socket.socket, received: bytearray) -> None:
+        self._socket = stream
+        self._received = received
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        if (room := _NONBLOCKING_RECEIVE_BYTES - len(self._received)) <= 0:
+            raise _WouldBlock
+        try:
+            count = self._socket.recv_into(buffer, min(len(buffer), room))
+        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            raise _WouldBlock from None
+        self._received += buffer[:count]
+        return count
+
+
+class _ReplayingReader(io.RawIOBase):
+    """Reads the copy of a `_RecordingReader`, and then the socket."""
+
+    def __init__(self, stream: socket.socket, received: bytearray) -> None:
+        self._socket = stream
+        self._received = io.BytesIO(received)
+
+    def readinto(self, buffer: Any) -> int:
+        return self._received.readinto(buffer) or self._socket.recv_into(buffer)
 
 
 class _Received:

@@ -10,7 +10,7 @@ import contextlib
 import json
 import math
 import re
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import Any
 from urllib.parse import urljoin, urlsplit
 
@@ -18,6 +18,7 @@ from holdfast.common import http, insecure
 from holdfast.common.proxy import node_proxy
 from holdfast.core.outbound import http_calls
 from holdfast.core.outbound.failures import status_error, transport_error
+from holdfast.core.outbound.threads import Slot
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_http_url, check_url, split, trust_of
 from holdfast.proto.errors import Rejected, Unreachable
 
@@ -28,6 +29,7 @@ __all__ = [
     "fetch",
     "fetch_json",
     "is_http_url",
+    "query_json",
     "split",
     "trust_of",
 ]
@@ -73,6 +75,34 @@ def fetch_json(
         redirects=redirects,
         read_only=read_only,
     )
+    return _decode(who, response)
+
+
+async def query_json(
+    slot: Slot,
+    who: str,
+    url: str,
+    ca_pem: str,
+    body: str,
+    headers: Sequence[tuple[str, str]],
+    rejections: Container[int],
+) -> dict[str, Any]:
+    """Like `fetch_json` with `read_only`, for a function that runs through `run_on_loop`."""
+    insecure.enforce(insecure.url_risks(f"the URL of {who}", url))
+    with _translated(who):
+        response = await http_calls.query(
+            slot,
+            url,
+            limits=http.Limits(TOTAL_TIMEOUT_S, BYTES_MAX, connect_s=TIMEOUT_S),
+            body=body.encode(),
+            headers={"Accept": "application/json", "Content-Type": "application/json", **dict(headers)},
+            tls=trust_of(ca_pem, "ca"),
+            proxy=node_proxy(),
+        )
+    return _decode(who, _accepted_body(who, response, rejections, told=False))
+
+
+def _decode(who: str, response: bytes | None) -> dict[str, Any]:
     try:
         document = {} if response is None else json.loads(response)
     except (ValueError, RecursionError):
@@ -111,7 +141,7 @@ def fetch(
     sent = dict(headers)
     if body and "content-type" not in map(str.lower, sent):
         sent["Content-Type"] = "application/x-www-form-urlencoded"
-    try:
+    with _translated(who):
         response = http_calls.request(
             "POST" if body else "GET",
             url,
@@ -122,20 +152,30 @@ def fetch(
             proxy=node_proxy(),
             is_repeatable=read_only or not body,
         )
-    except http.UntrustedCertificate as error:
-        raise Rejected(f"{who} has a certificate that is not trusted ({error}): check the configured CA") from None
-    except http.ResponseTooLarge:
-        raise Rejected(f"{who} returned more than {BYTES_MAX} bytes") from None
-    except http.HttpError as error:
-        raise transport_error(error, f"{who} cannot be reached: {error}") from None
-    if 200 <= response.status < 300:
-        return response.body
     if redirects and response.status in (301, 302, 303, 307, 308):
         with contextlib.suppress(ValueError):  # a malformed location
             if urlsplit(target := urljoin(url, response.headers.get("Location", "")))[:2] == urlsplit(url)[:2]:
                 return fetch(
                     who, target, ca_pem, body, headers, rejections, told=told, signed=signed, redirects=redirects - 1
                 )
+    return _accepted_body(who, response, rejections, told=told)
+
+
+@contextlib.contextmanager
+def _translated(who: str) -> Iterator[None]:
+    try:
+        yield
+    except http.UntrustedCertificate as error:
+        raise Rejected(f"{who} has a certificate that is not trusted ({error}): check the configured CA") from None
+    except http.ResponseTooLarge:
+        raise Rejected(f"{who} returned more than {BYTES_MAX} bytes") from None
+    except http.HttpError as error:
+        raise transport_error(error, f"{who} cannot be reached: {error}") from None
+
+
+def _accepted_body(who: str, response: http.Response, rejections: Container[int], *, told: bool) -> bytes | None:
+    if 200 <= response.status < 300:
+        return response.body
     if response.status == 403 and _GOOGLE_THROTTLING.search(response.body):
         raise Unreachable(f"{who} is throttling requests: retry later")
     if response.status in rejections:

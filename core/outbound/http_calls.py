@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import ssl
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -16,6 +17,7 @@ from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.destinations import Outcome, url_address
 from holdfast.core.outbound.failures import is_malformed_request
 from holdfast.core.outbound.pools import PooledConnection, PoolKey
+from holdfast.core.outbound.threads import Slot
 
 _PUBLIC_HEADERS = frozenset(("accept", "content-type", "user-agent"))
 """Any other header may hold a credential."""
@@ -40,47 +42,131 @@ def request(
     is_repeatable: the request has no side effects, so it is sent again if the server has closed a reused connection.
     before_send: runs once there is a connection, and may raise.
     """
-    caller = current_caller()
-    pools = None if caller.resources is None else caller.resources.pools
-    origin, target = _split(url)
-    key = PoolKey(caller.mount_uuid, origin, tls, proxy, _digest(credentials, headers))
-    expires_s = min(caller.expires_s, time.monotonic() + limits.total_s)
+    call = _Call(method, url, limits=limits, body=body, headers=headers, tls=tls, proxy=proxy, credentials=credentials)
+    call.before_send = before_send
+    return call.run(is_repeatable=is_repeatable)
 
-    def send() -> http.Response:
-        if not connection.is_open:
-            connection.connect(min(limits.connect_s, limits.idle_s), expires_s - time.monotonic())
-        before_send()
-        attempt.patience_s = min(limits.idle_s, max(limits.total_s, attempts.PATIENCE_S))
-        remaining = replace(limits, total_s=expires_s - time.monotonic())
+
+async def query(
+    slot: Slot,
+    url: str,
+    *,
+    limits: http.Limits,
+    body: bytes,
+    headers: Mapping[str, str],
+    tls: ssl.SSLContext | None = None,
+    proxy: Proxy | None = None,
+) -> http.Response:
+    """Like `request` for a repeatable POST. A small exchange over an idle connection takes no thread."""
+    return await _Call("POST", url, limits=limits, body=body, headers=headers, tls=tls, proxy=proxy).run_on_loop(slot)
+
+
+class _Call:
+    """One request of the current caller."""
+
+    def __init__(
+        self,
+        method: str,
+        url: str,
+        *,
+        limits: http.Limits,
+        body: bytes | None,
+        headers: Mapping[str, str],
+        tls: ssl.SSLContext | None,
+        proxy: Proxy | None,
+        credentials: str | None = None,
+    ) -> None:
+        self.before_send: Callable[[], object] = lambda: None
+        self._method = method
+        self._limits = limits
+        self._body = body
+        self._headers = headers
+        caller = self._caller = current_caller()
+        self._pools = None if caller.resources is None else caller.resources.pools
+        origin, self._target = _split(url)
+        self._key = PoolKey(caller.mount_uuid, origin, tls, proxy, _digest(credentials, headers))
+        self._attempt = attempts.Attempt(url_address(url), _classify, min(limits.idle_s, attempts.PATIENCE_S))
+        self._start_clock()
+
+    def run(self, *, is_repeatable: bool = True) -> http.Response:
+        self._start_clock()  # the wait for a thread is not the server's time
+        key = self._key
+        with self._attempt:
+            idle = None if self._pools is None else self._pools.take_idle(key)
+            connection = idle or PooledConnection(key.origin, tls=key.tls, proxy=key.proxy)
+            try:
+                response = None
+                if is_repeatable and idle is not None:
+                    with _ignore_lost_connection():
+                        response = self._send(connection)
+                response = response or self._send(connection)
+            except BaseException:
+                connection.close()
+                raise
+        self._release(connection)
+        return response
+
+    async def run_on_loop(self, slot: Slot) -> http.Response:
+        if self._pools is None or (connection := self._pools.take_idle(self._key)) is None:
+            return await slot.run(self.run)
+        exchange = connection.prepare(
+            self._method, self._target, limits=self._remaining(), body=self._body or b"", headers=self._headers
+        )
+        if exchange is None:
+            self._release(connection)
+            return await slot.run(self.run)
         try:
-            return connection.request(method, target, limits=remaining, body=body, headers=headers)
+            with self._attempt:
+                response = None
+                with _ignore_lost_connection(), self._sending():
+                    response = await exchange.start() or await slot.run(exchange.finish)
+                response = response or await slot.run(self._send, connection)
+        except BaseException:
+            slot.after_thread(connection.close)
+            raise
+        self._release(connection)
+        return response
+
+    def _start_clock(self) -> None:
+        self._expires_s = min(self._caller.expires_s, time.monotonic() + self._limits.total_s)
+
+    def _remaining(self) -> http.Limits:
+        return replace(self._limits, total_s=self._expires_s - time.monotonic())
+
+    def _send(self, connection: PooledConnection) -> http.Response:
+        if not connection.is_open:
+            connection.connect(min(self._limits.connect_s, self._limits.idle_s), self._expires_s - time.monotonic())
+        self.before_send()
+        with self._sending():
+            return connection.request(
+                self._method, self._target, limits=self._remaining(), body=self._body, headers=self._headers
+            )
+
+    @contextlib.contextmanager
+    def _sending(self) -> Iterator[None]:
+        self._attempt.patience_s = min(self._limits.idle_s, max(self._limits.total_s, attempts.PATIENCE_S))
+        try:
+            yield
         except http.HttpError as error:
             error.was_sent = True
-            if pools is not None and caller.remaining_s() > 0:
-                pools.close_destination(key)
+            if self._pools is not None and self._caller.remaining_s() > 0:
+                self._pools.close_destination(self._key)
             raise
 
-    with attempts.Attempt(url_address(url), _classify, min(limits.idle_s, attempts.PATIENCE_S)) as attempt:
-        connection = PooledConnection(origin, tls=tls, proxy=proxy) if pools is None else pools.take(key)
-        try:
-            response = _repeat_if_closed(send) if is_repeatable and connection.is_open else send()
-        except BaseException:
+    def _release(self, connection: PooledConnection) -> None:
+        if self._pools is None:
             connection.close()
-            raise
-    if pools is None:
-        connection.close()
-    else:
-        pools.put(key, connection)
-    return response
+        else:
+            self._pools.put(self._key, connection)
 
 
-def _repeat_if_closed(send: Callable[[], http.Response]) -> http.Response:
+@contextlib.contextmanager
+def _ignore_lost_connection() -> Iterator[None]:
     try:
-        return send()
+        yield
     except http.HttpError as error:
         if _classify(error) is not Outcome.FAILED:
             raise
-    return send()
 
 
 def _split(url: str) -> tuple[str, str]:

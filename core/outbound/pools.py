@@ -53,18 +53,19 @@ class Pools:
         """The least recently used pool comes first, as does the oldest connection in a pool. No pool is empty."""
         self.idle = 0
 
-    def take(self, key: PoolKey) -> PooledConnection:
-        """Return a connection, which may have to connect first. Raises HttpError for an invalid origin."""
+    def take_idle(self, key: PoolKey) -> PooledConnection | None:
+        """Return the most recently used connection, if it can be reused."""
         with self._lock:
-            if pool := self._pools.get(key):
-                connection = pool.pop()
-                self.idle -= 1
-                if not pool:
-                    del self._pools[key]
-                if not connection.is_connected:
-                    connection.close()
-                return connection
-        return PooledConnection(key.origin, tls=key.tls, proxy=key.proxy)
+            if not (pool := self._pools.get(key)):
+                return None
+            connection = pool.pop()
+            self.idle -= 1
+            if not pool:
+                del self._pools[key]
+        if connection.is_connected:
+            return connection
+        connection.close()
+        return None
 
     def put(self, key: PoolKey, connection: PooledConnection) -> None:
         """Keep a connection whose response was read completely, or close it."""

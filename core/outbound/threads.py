@@ -1,4 +1,4 @@
-"""Runs blocking outbound calls in threads, within the caller's limits and deadline."""
+"""Runs outbound calls, in threads if they block, within the caller's limits and deadline."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import math
 import os
 import socket
 import threading
-from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, NamedTuple, Self, TypeVar
 
 from holdfast.core.outbound.attempts import CircuitOpen, is_caused_by
 from holdfast.core.outbound.caller import calling_for, current_caller, in_lane
@@ -68,30 +68,78 @@ def shut_down_at_deadline(stream: socket.socket) -> None:
         watchdog.watch(stream)
 
 
+class Slot:
+    """A place in the current caller's lane, for an `async with` block. Raises Overloaded after the deadline.
+
+    continues: see `FairQueue.push`.
+    """
+
+    def __init__(self, *, continues: bool = False) -> None:
+        self._continues = continues
+        self._loop = asyncio.get_running_loop()
+        self._shared = resources()
+        caller = current_caller()
+        self._tenant = caller.tenant
+        self._until = None if math.isinf(caller.expires_s) else self._loop.time() + caller.remaining_s()
+        self._lane = self._shared.lanes.lane(caller.lane_key)
+        self._job: asyncio.Future[Any] | None = None
+
+    async def __aenter__(self) -> Self:
+        await self._lane.acquire(self._tenant, self._until, continues=self._continues)
+        return self
+
+    async def __aexit__(self, *_exception: object) -> None:
+        self.after_thread(self._release)
+
+    def after_thread(self, callback: Callable[[], object]) -> None:
+        """Call a function now, or once the thread of a cancelled `run` has ended."""
+        if self._job is None or self._job.done():
+            callback()
+        else:
+            self._job.add_done_callback(lambda _: callback())
+
+    async def run(self, function: Callable[..., T], /, *args: Any) -> T:
+        """Run a function in a thread. Raises Overloaded if it gets none before the deadline."""
+        shared = self._shared
+        watchdog = _Watchdog()
+        with contextlib.ExitStack() as stack:
+            await shared.threads.acquire(self._tenant, self._until, continues=self._continues)
+            stack.callback(shared.threads.release, self._tenant)
+            if self._until is not None:
+                stack.callback(self._loop.call_at(self._until + _WATCHDOG_DELAY_S, watchdog.fire).cancel)
+            context = contextvars.copy_context()
+            job = self._job = self._loop.run_in_executor(shared.executor, context.run, watchdog.run, function, args)
+            cleanup = stack.pop_all()
+        job.add_done_callback(lambda _: cleanup.close())
+        job.add_done_callback(lambda _: job.cancelled() or job.exception())  # or asyncio logs an abandoned call's error
+        return await asyncio.shield(job)
+
+    def _release(self) -> None:
+        self._lane.release(self._tenant)
+        self._shared.schedule_expiry()
+
+
+def run_on_loop(function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any) -> T:
+    """Mark a call that does not block: `await ctx.compute(run_on_loop, function, ...)`, with `calls_external`.
+
+    The coroutine function gets a `Slot` before its other arguments. `RequestThreads` awaits it without a thread.
+    """
+    return asyncio.run(_await_in_slot(function, *args))
+
+
+async def _await_in_slot(function: Callable[..., Coroutine[Any, Any, T]], /, *args: Any, continues: bool = False) -> T:
+    async with Slot(continues=continues) as slot:
+        return await function(slot, *args)
+
+
 async def run_in_thread(function: Callable[..., T], /, *args: Any, continues: bool = False) -> T:
     """Run a function for the current caller. Raises Overloaded if it gets no thread before the deadline.
 
     If the caller is cancelled, the function continues and holds its slots until it returns.
     continues: see `FairQueue.push`.
     """
-    loop = asyncio.get_running_loop()
-    shared = resources()
-    caller = current_caller()
-    until = None if math.isinf(caller.expires_s) else loop.time() + caller.remaining_s()
-    lane = shared.lanes.lane(caller.lane_key)
-    watchdog = _Watchdog()
-    with contextlib.ExitStack() as stack:
-        for share in (lane, shared.threads):
-            await share.acquire(caller.tenant, until, continues=continues)
-            stack.callback(share.release, caller.tenant)
-        if until is not None:
-            stack.callback(loop.call_at(until + _WATCHDOG_DELAY_S, watchdog.fire).cancel)
-        stack.callback(shared.schedule_expiry)
-        job = loop.run_in_executor(shared.executor, contextvars.copy_context().run, watchdog.run, function, args)
-        cleanup = stack.pop_all()
-    job.add_done_callback(lambda _: cleanup.close())
-    job.add_done_callback(lambda _: job.cancelled() or job.exception())  # or asyncio logs an abandoned call's error
-    return await asyncio.shield(job)
+    async with Slot(continues=continues) as slot:
+        return await slot.run(function, *args)
 
 
 class RequestThreads(NamedTuple):
@@ -117,7 +165,10 @@ class RequestThreads(NamedTuple):
         lane = current_caller().lane
         with calling_for(mount_uuid or tenant.namespace + tenant.mount, tenant, timeout_s), in_lane(lane):
             try:
-                result = await run_in_thread(function, *args, continues=continues)
+                if function is run_on_loop:
+                    result: T = await _await_in_slot(*args, continues=continues)
+                else:
+                    result = await run_in_thread(function, *args, continues=continues)
             except Unavailable as error:
                 if self.mount_uuid and not tenant.client and is_caused_by(error, CircuitOpen):
                     await asyncio.sleep(min(REJECTED_LOGIN_DELAY_S, current_caller().remaining_s() / 2))

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import count
 from typing import Any
+from unittest.mock import AsyncMock
 
 import jwt
 import pytest
@@ -134,7 +135,7 @@ async def by_jwt(patch: pytest.MonkeyPatch) -> Person:
 
 
 async def by_kubernetes(patch: pytest.MonkeyPatch) -> Person:
-    patch.setattr(kubernetes, "reviewed", lambda *_: ("shop", "web", "uid-1"))
+    patch.setattr(kubernetes, "reviewed", AsyncMock(return_value=("shop", "web", "uid-1")))
     role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
     node = await mount(kubernetes.KubernetesMethod(), config={"kubernetes_host": UNUSED_URL}, role_r=role, role_s=role)
     login = login_with(node, lambda name: {"role": name, "jwt": f"token of pod {name}"})

@@ -34,7 +34,7 @@ async def login(node: CoreNode, token: str) -> Any:
 
 async def test_slow_server_does_not_block_password_logins(monkeypatch: pytest.MonkeyPatch) -> None:
     answers = threading.Event()
-    monkeypatch.setattr(kubernetes, "reviewed", lambda *_: answers.wait(60) and None)
+    monkeypatch.setattr(kubernetes, "reviewed", lambda slot, *_: slot.run(lambda: answers.wait(60) and None))
     node = await node_with("http://127.0.0.1:1")
     await node.ask("update", "sys/auth/userpass")
     await node.ask("update", "auth/userpass/users/ada", {"password": "correct horse"})

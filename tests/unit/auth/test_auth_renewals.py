@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from support.core_node import CoreNode
@@ -36,7 +37,7 @@ async def login(node: CoreNode, method: str, **data: str) -> dict[str, Any]:
 async def test_kubernetes_renewal_fails_for_unbound_service_account(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(kubernetes, "reviewed", lambda *_: ("shop", "web", "uid-1"))
+    monkeypatch.setattr(kubernetes, "reviewed", AsyncMock(return_value=("shop", "web", "uid-1")))
     node = await CoreNode(methods=[KubernetesMethod()]).bootstrap()
     await node.ask("update", "sys/auth/kubernetes", {"type": "kubernetes"})
     await node.ask("update", "auth/kubernetes/config", {"kubernetes_host": "http://127.0.0.1:1"})

@@ -2,6 +2,7 @@
 
 import base64
 from typing import Any
+from unittest.mock import AsyncMock
 
 import jwt
 import pytest
@@ -170,7 +171,7 @@ async def test_certificate_policy_includes_cps_url() -> None:
 
 
 async def test_kubernetes_issuer_is_validated_when_configured(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kubernetes, "reviewed", lambda *_: ("apps", "web", "u-1"))
+    monkeypatch.setattr(kubernetes, "reviewed", AsyncMock(return_value=("apps", "web", "u-1")))
     node = await node_with(KubernetesMethod)
     role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "apps"}
     await node.ask("update", "auth/kubernetes/role/web", role)
