@@ -37,6 +37,7 @@ PARTS = {
     "compare-histories": "make compare-histories",
     "network-matrix": "make network-matrix ROWS=",
     "pods": "make test-pods",
+    "systemd": "make test-systemd",
     "races": "make races",
     "mutants": "make mutants",
     "mutants-replication": "make mutants-replication",

@@ -3,7 +3,7 @@
 import pytest
 from psycopg import pq
 from support.prerequisites import ROOT
-from support.released import LAST_RELEASE, SUPPORTED_LEVELS
+from support.released import LAST_RELEASE, RELEASES, SUPPORTED_LEVELS
 
 from holdfast.client.cli.operator import feature_level
 from holdfast.client.upgrade import changes, checks
@@ -31,3 +31,10 @@ def test_check_knows_the_rejected_postgresql_options() -> None:
     options = {option.keyword.decode() for option in pq.Conninfo.get_defaults()} - {"service", "passfile"}
     found = {name for name in options if checks.REJECTED_POSTGRESQL_OPTION.search(f"postgresql://a/b?{name}=c")}
     assert found == options - {*FILE_OPTIONS, *PLAIN_OPTIONS}
+
+
+def test_installation_page_lists_each_release_and_installs_the_last() -> None:
+    page = (ROOT / "docs/getting-started/install.md").read_text()
+    for release, commit in RELEASES.items():
+        assert f"| {release} | `{commit}` |" in page
+    assert f"git checkout {RELEASES[LAST_RELEASE]}" in page
