@@ -58,7 +58,7 @@ def configuration(survey: Survey) -> Findings:
 
 def extras(survey: Survey) -> Findings:
     """Find the settings and the objects that need an extra which the node's new installation lacks."""
-    yield from map(Outage, settings("missing_libraries")(survey))
+    yield from (Outage(f"{survey.config}: {line}") for line in _valid_node(survey)["missing_libraries"])
     review = survey.review_libraries()
     survey.gaps += review["unknown"]
     yield from map(Outage, review["missing"])

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 
@@ -31,7 +31,7 @@ def from_response(kind: type[S], data: Mapping[str, Any]) -> S:
         if name in data and (data[name] or (field.hints is not None and field.hints.initial))
     }
     parts: dict[str, Any] = {
-        attribute.name: from_response(attribute.type, data)
+        attribute.name: from_response(cast("type[msgspec.Struct]", attribute.type), data)
         for attribute in msgspec.structs.fields(kind)
         if isinstance(attribute.type, msgspec.StructMeta) and attribute.name not in fields
     }
@@ -50,7 +50,7 @@ class StoredObjects:
     """The storage path, if it differs."""
     needs: Callable[[Any], Iterable[Need]] | None = None
     """Takes a record."""
-    rebuild: Callable[[Any, Mapping[str, Any]], msgspec.Struct] | None = from_response
+    rebuild: Callable[[Any, Mapping[str, Any]], Any] | None = from_response
     """Takes `kind` and a read's response. None if the upgrade check must not read the objects."""
 
     @property

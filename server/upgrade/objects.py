@@ -15,7 +15,7 @@ from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, resolve_hooks
 from holdfast.core.plugin.inventory import StoredObjects
 from holdfast.core.plugin.needs import Library, Need
-from holdfast.core.plugin.records import save
+from holdfast.core.plugin.records import Record, save
 from holdfast.core.policy import rules
 from holdfast.core.policy.engine import diagnose_rules
 from holdfast.proto.errors import HoldfastError
@@ -79,10 +79,10 @@ async def review_objects(
     return review
 
 
-def _load(review: Review, kind: StoredObjects, path: str, data: Mapping[str, Any]) -> msgspec.Struct | None:
+def _load(review: Review, kind: StoredObjects, path: str, data: Mapping[str, Any]) -> Record | None:
     assert kind.rebuild is not None
     try:
-        record = kind.rebuild(kind.kind, data)
+        record: Record = kind.rebuild(kind.kind, data)
     except HoldfastError as error:
         review.findings.append((path, error.message))
         if kind.needs is not None:
