@@ -391,6 +391,34 @@ class HealthResponse(_message.Message):
     STATE_UNAVAILABLE: HealthResponse.State.ValueType  # 9
     """Unsealed and with a leader, but unable to serve requests; `reason` says why."""
 
+    @_typing.final
+    class Primary(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        EPOCHS_FIELD_NUMBER: _builtins.int
+        MAY_BE_REPLACED_FIELD_NUMBER: _builtins.int
+        FENCED_FIELD_NUMBER: _builtins.int
+        may_be_replaced: _builtins.bool
+        """A secondary is silent, so it may have been promoted."""
+        fenced: _builtins.bool
+        """`stop-writes-after` has stopped this primary."""
+        @_builtins.property
+        def epochs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """The IDs of the latest epochs; the last is the current one. Each promotion adds one."""
+
+        def __init__(
+            self,
+            *,
+            epochs: _abc.Iterable[_builtins.str] | None = ...,
+            may_be_replaced: _builtins.bool = ...,
+            fenced: _builtins.bool = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["epochs", b"epochs", "fenced", b"fenced", "may_be_replaced", b"may_be_replaced"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     STATE_FIELD_NUMBER: _builtins.int
     NODE_ID_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
@@ -398,6 +426,9 @@ class HealthResponse(_message.Message):
     DRILL_FIELD_NUMBER: _builtins.int
     CLOCK_SKEW_MS_FIELD_NUMBER: _builtins.int
     REASON_FIELD_NUMBER: _builtins.int
+    PRIMARY_FIELD_NUMBER: _builtins.int
+    REPLICATION_DR_MODE_FIELD_NUMBER: _builtins.int
+    REPLICATION_PERFORMANCE_MODE_FIELD_NUMBER: _builtins.int
     state: Global___HealthResponse.State.ValueType
     node_id: _builtins.str
     version: _builtins.str
@@ -407,9 +438,16 @@ class HealthResponse(_message.Message):
     """How far this node's clock is ahead of the leader's; negative if it is behind, and absent if that is unknown."""
     reason: _builtins.str
     """As in SealStatusResponse."""
+    replication_dr_mode: _builtins.str
+    """The cluster's replication roles: "primary", "secondary" or "disabled"."""
+    replication_performance_mode: _builtins.str
     @_builtins.property
     def server_time(self) -> _timestamp_pb2.Timestamp:
         """The time on this node's own clock."""
+
+    @_builtins.property
+    def primary(self) -> Global___HealthResponse.Primary:
+        """Absent unless the cluster is a replication primary."""
 
     def __init__(
         self,
@@ -421,10 +459,13 @@ class HealthResponse(_message.Message):
         drill: _builtins.bool = ...,
         clock_skew_ms: _builtins.int | None = ...,
         reason: _builtins.str = ...,
+        primary: Global___HealthResponse.Primary | None = ...,
+        replication_dr_mode: _builtins.str = ...,
+        replication_performance_mode: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "server_time", b"server_time"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "primary", b"primary", "server_time", b"server_time"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "drill", b"drill", "node_id", b"node_id", "reason", b"reason", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms", "clock_skew_ms", b"clock_skew_ms", "drill", b"drill", "node_id", b"node_id", "primary", b"primary", "reason", b"reason", "replication_dr_mode", b"replication_dr_mode", "replication_performance_mode", b"replication_performance_mode", "server_time", b"server_time", "state", b"state", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__clock_skew_ms: _TypeAlias = _typing.Literal["clock_skew_ms"]  # noqa: Y015
     _WhichOneofArgType__clock_skew_ms: _TypeAlias = _typing.Literal["_clock_skew_ms", b"_clock_skew_ms"]  # noqa: Y015
