@@ -15,7 +15,7 @@ from holdfast.core.plugin.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.inventory import Inventory
+from holdfast.core.plugin.inventory import NO_INVENTORY, Inventory
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
 from holdfast.core.plugin.probes import Probe
@@ -75,7 +75,7 @@ class Hooks:
     """See `attention.py`."""
     external_state: ExternalState = field(default_factory=ExternalState)
     """See `external_state.py`."""
-    inventory: Inventory = field(default_factory=Inventory)
+    inventory: Inventory = NO_INVENTORY
     """See `inventory.py`."""
     connection_probe: Probe | None = None
     """See `probes.py`."""

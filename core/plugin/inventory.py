@@ -71,3 +71,6 @@ class Inventory:
         self.objects = objects
         self.needs = needs
         self.applies = applies
+
+
+NO_INVENTORY = Inventory()

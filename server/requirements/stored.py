@@ -13,7 +13,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.hooks import resolve_hooks
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.inventory import NO_INVENTORY, StoredObjects
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.needs import Need, PluginFile, PythonPlugin
 from holdfast.core.plugin.records import find
@@ -68,7 +68,7 @@ class StoredRequirements:
         plugin = (mount.kind.value, mount.type)
         if plugin not in self._builtin:
             yield "", PythonPlugin(*plugin)
-        inventory = self._inventories.get(plugin, Inventory())
+        inventory = self._inventories.get(plugin, NO_INVENTORY)
         if not inventory.applies(mount.options):
             return
         for need in inventory.needs:
