@@ -192,9 +192,12 @@ class KvWatch(Watch):
         try:
             for response in stream:
                 late.cancel()
-                if self._sites is not None and not self._closed and self._sites.avoids(attempt):
+                if self._should_move(attempt):
                     return
                 yield response
         finally:
             late.cancel()
             stream.cancel()
+
+    def _should_move(self, attempt: Attempt) -> bool:
+        return self._sites is not None and not self._closed and self._sites.avoids(attempt)

@@ -11,7 +11,7 @@ from grpc import aio
 from holdfast.client.calls.call import Call
 from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent
-from holdfast.client.session import ClientState
+from holdfast.client.session import Attempt, ClientState
 from holdfast.client.sites.checker_aio import AsyncSiteChecker
 from holdfast.client.watch import QUIET, Attempts, Broken, OpenStream, Watch
 
@@ -64,7 +64,7 @@ class AsyncKvWatch(Watch):
                         response = await stream.read()
                     if response is aio.EOF:
                         break
-                    if self._sites is not None and not self._closed and await self._sites.avoids(attempt):
+                    if await self._should_move(attempt):
                         break
                     timeout_s = None
                     yield attempts.received(response)
@@ -79,6 +79,9 @@ class AsyncKvWatch(Watch):
                 stream.cancel()
             if not self._closed:
                 await self._sleep(attempts.failed(failure))
+
+    async def _should_move(self, attempt: Attempt) -> bool:
+        return self._sites is not None and not self._closed and await self._sites.avoids(attempt)
 
 
 def is_cancelling() -> bool:
