@@ -5,6 +5,7 @@ With the netns and vswitch hosts it is PID 1 of the sandbox. It writes the resul
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 from pathlib import Path
@@ -40,6 +41,7 @@ def main(
     former: Path | None,
 ) -> None:
     """Run one scenario."""
+    os.environ.update(no_grpc_proxy="*", NO_PROXY="*", no_proxy="*")  # no proxy can reach the nodes
     scenario = catalogue.load(name)
     settings = Settings(seed, folder, nodes, minutes, time_scale, keep, former)
     run = Run(scenario, settings, create_host(host, folder / "hosts", seed=seed, names=scenario.dns))
