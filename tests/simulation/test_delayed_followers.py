@@ -131,6 +131,9 @@ def test_slow_disk_is_reported_until_it_recovers_and_the_node_stays_ready() -> N
         status = (await cluster.send(target, "read", "sys/seal-status")).data
         assert (status["slow_disk"], status["ready"]) == (True, True)
         assert "500 ms" in status["next_step"]
+        metrics = {family.name: family.samples for family in target.node._metrics.families()}
+        assert metrics["holdfast_slow_disk"][0].value == 1
+        assert metrics["holdfast_log_sync_seconds"][0].value == pytest.approx(SYNC_S, rel=0.01)
         set_sync_time(target, 0.001)
         await asyncio.sleep(6)
         assert "slow_disk" not in (await cluster.send(target, "read", "sys/seal-status")).data
