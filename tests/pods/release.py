@@ -85,11 +85,13 @@ class Release:
         )
         return response.get("data") or response
 
-    def install(self, values: dict, flags: str = "", chart: str = CHART) -> None:
+    def install(self, values: dict, chart: str = CHART) -> None:
         self.values = merge(ONE_MACHINE, values)
-        self.run(f"helm install vault {chart} --values=- {flags}", json.dumps(self.values))
-        secret = self.values.get("tls", {}).get("existingSecret", "vault-tls")
-        self.run(rf"kubectl get secret {secret} -o jsonpath='{{.data.ca\.crt}}' | base64 -d > ca.crt")
+        self.run(f"helm install vault {chart} --values=-", json.dumps(self.values))
+        self.fetch_ca()
+
+    def fetch_ca(self) -> None:
+        self.run(r"kubectl get secret vault-tls -o jsonpath='{.data.ca\.crt}' | base64 -d > ca.crt")
 
     def initialize(self) -> None:
         command = "operator init -key-shares=1 -key-threshold=1 -format=json"
@@ -107,7 +109,10 @@ class Release:
         self.values = values
 
     def roll_back(self) -> None:
-        self.run(f"helm rollback vault {WAIT}")
+        """Return to the last revision that Helm deployed successfully before this one."""
+        history = json.loads(self.run("helm history vault -o json"))
+        revision = max(entry["revision"] for entry in history if entry["status"] == "superseded")
+        self.run(f"helm rollback vault {revision} {WAIT}")
         self.values = json.loads(self.run("helm get values vault -o json"))
 
     def containers(self) -> dict[str, dict[str, Any]]:
@@ -122,6 +127,9 @@ class Release:
 
     def container_ids(self) -> set[str]:
         return {status["containerID"] for status in self.containers().values() if "containerID" in status}
+
+    def restarts(self, pod: str) -> int:
+        return self.containers().get(pod, {}).get("restartCount", 0)
 
     def pod_names(self) -> list[str]:
         return [f"vault-{ordinal}" for ordinal in range(self.values.get("replicas", 3))]

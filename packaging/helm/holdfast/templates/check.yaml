@@ -22,6 +22,6 @@ spec:
             - {name: HOLDFAST_CLUSTER_ADVERTISE, value: "{{ $host }}:8201"}
             - {name: RETRY_JOIN, value: {{ include "holdfast.retryJoin" . | quote }}}
             {{- include "holdfast.configVariable" . | nindent 12 }}
-          resources: {requests: {cpu: 10m, memory: 128Mi}, limits: {memory: 512Mi}}
+          resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 512Mi}}
       automountServiceAccountToken: false
       restartPolicy: Never
