@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from http import HTTPStatus
 from typing import Any
 
 import structlog
@@ -21,6 +22,7 @@ from holdfast.core.tokens import store as tokens
 from holdfast.proto.errors import (
     AuditFailed,
     Conflict,
+    FailedPrecondition,
     Fatal,
     HoldfastError,
     InvalidArgument,
@@ -90,6 +92,8 @@ class RequestRunner:
         term = self.consensus.leader_term()
         try:
             response = await self.handle(self._build_request(evaluated, is_resumed=is_resumed))
+            if response.status >= HTTPStatus.BAD_REQUEST:
+                raise FailedPrecondition(f"the response has status {response.status}")
         except Fatal:
             raise
         except HoldfastError as error:

@@ -60,7 +60,9 @@ class SelfInitialization:
 
     def advise(self) -> str:
         """Return the sentence for the node's status, or "" if it is not initializing itself."""
-        if not (self.gate.is_pending() or (self.settings is not None and not self.seal.initialized)):
+        is_creating = self.settings is not None and not self.seal.initialized
+        is_continuing = self.gate.is_pending() and self.consensus.leader_id()  # a lost quorum has its own advice
+        if not (is_creating or is_continuing):
             return ""
         if self._problem and self.join.cluster_exists and self.join.problem and not self.consensus.status().peers:
             return f"Self-initialization waits: {self._problem}. This node is waiting to join: {self.join.problem}."

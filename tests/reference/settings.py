@@ -72,7 +72,7 @@ def _type_name(kind: types.Type) -> str:
     if isinstance(kind, types.UnionType):
         names = [_type_name(variant) for variant in kind.types if not isinstance(variant, types.NoneType)]
         return "duration" if set(names) == {"string", "integer", "number"} else " or ".join(names)
-    return (SCALARS | {types.VarTupleType: "list", types.DictType: "map"})[type(kind)]
+    return (SCALARS | {types.VarTupleType: "list", types.DictType: "map", types.AnyType: "any"})[type(kind)]
 
 
 def _default(field: types.Field) -> str:

@@ -84,6 +84,7 @@ cluster:
   released clients: integration/project/test_released.py::test_released_client_and_cli_work_with_current_nodes
 keys:
   auto-unseal: integration/cluster/seal/test_seal_providers.py
+  self-initialization: integration/server/test_unattended_installation.py::test_restore_after_all_volumes_are_lost
   rekey and rotation: integration/cluster/seal/test_key_operations.py
   root key rotation: integration/cluster/seal/test_root_key_rotation.py
   sealing without a quorum: integration/cluster/seal/test_seal_on_quorum_loss.py

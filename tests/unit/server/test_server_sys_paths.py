@@ -24,7 +24,7 @@ PATHS = {
     "sys/health": [""],
     "sys/host-info": [""],
     "sys/in-flight-req": [""],
-    "sys/init": [""],
+    "sys/init": ["", "keys"],
     "sys/key-status": [""],
     "sys/leader": [""],
     "sys/loggers": ["", "{name}"],
