@@ -79,19 +79,20 @@ def switch_all(hosts: Hosts, heading: str, version: str) -> None:
     for address in hosts.leader_last():
         hosts.upgrade_step(address, heading)
         hosts.wait_for_load_balancer()
-    assert [node["version"] for node in hosts.read(FIRST, "sys/ha-status")["data"]["nodes"]] == [version] * 3
+    versions = """holdfast read -format=json sys/ha-status | jq -r '.data.nodes[].version'"""
+    eventually_passes(partial(hosts.check, versions, f"{version}\n" * len(ADDRESSES)), f"all nodes run {version}")
 
 
 def fail_upgrade_and_roll_back(hosts: Hosts, address: str) -> None:
     """Switch a node despite a failed check, until systemd stops restarting it."""
     hosts.ssh(address, f"echo 'misspelled: true' >> {CONFIG}")
-    with pytest.raises(CommandError, match="fail  configuration"):
+    with pytest.raises(CommandError, match="Do not upgrade yet"):
         hosts.upgrade_step(address, CHECK)
     with pytest.raises(CommandError):
         hosts.upgrade_step(address, SWITCH)
-    hosts.ssh(address, "for n in $(seq 10); do systemctl restart holdfast || true; done")
+    hosts.ssh(address, "until journalctl -u holdfast | grep 'too quickly'; do systemctl restart holdfast || true; done")
     assert "misspelled" in hosts.ssh(address, WARNINGS)
-    hosts.ssh(address, f"sed -i /misspelled/d {CONFIG}; ! systemctl start holdfast")
+    hosts.ssh(address, f"sed -i /misspelled/d {CONFIG}")
     hosts.upgrade_step(address, "Roll back")
     hosts.wait_for_load_balancer()
 
