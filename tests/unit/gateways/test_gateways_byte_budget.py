@@ -1,7 +1,9 @@
 """The byte budget: fair shares across processes, the reserve, and what is never rejected."""
 
 import asyncio
+import contextlib
 import mmap
+import tracemalloc
 
 import pytest
 from support.core_node import CoreNode
@@ -132,3 +134,26 @@ async def test_a_task_that_outlives_its_call_has_no_account():
     with CallAccount(new_budget(Usage.private()), SCOPE):
         task = asyncio.create_task(find_account())
     assert await task is None
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("name", ["a", f"{'a' * 500}/{'b' * 490}"], ids=["short", "long"])
+@pytest.mark.parametrize(("operation", "prefix"), [(Operation.READ, "data"), (Operation.LIST, "metadata")])
+async def test_a_watch_is_counted_with_at_least_its_memory(operation, prefix, name):
+    budget = new_budget(Usage.private())
+
+    def open_watch():
+        paths = (f"secret/{prefix}/{name}/{number}" for number in range(50))
+        requests = [Request(operation=operation, path=path, token=front.token) for path in paths]
+        return front.watches.open(requests, heartbeat_s=1e9)
+
+    async with serving_node() as front, contextlib.AsyncExitStack() as stack:
+        front.watches.start()
+        stack.push_async_callback(front.watches.stop)
+        async with open_watch():
+            pass  # fills the caches, which have their own budget
+        stack.enter_context(CallAccount(budget, SCOPE))
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        await stack.enter_async_context(open_watch())
+        assert tracemalloc.get_traced_memory()[0] < budget.total.held.total
