@@ -38,7 +38,7 @@ def wait_for(condition: Callable[[], Any], what: str) -> Any:
             return None
 
     try:
-        return eventually(attempt, what, 300, every_s=2)
+        return eventually(attempt, what, 300, every_s=4)
     except AssertionError as timeout:
         raise timeout from next(iter(errors), None)
 
