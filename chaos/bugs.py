@@ -392,6 +392,12 @@ if self._served > 200:
             ),
         ),
     ),
+    "ignore-slow-disk": KnownBug(
+        "a leader with a slow disk stays the leader",
+        ("avoids-slow-disk",),
+        "slow syncs on the leader",
+        (Patch("cluster/raft/timing.py", "slow_sync_s: float = 0.1", "slow_sync_s: float = 100.0"),),
+    ),
     "wrong-digest": KnownBug(
         "a node reports an incorrect state digest",
         ("replicas-agree",),

@@ -10,7 +10,7 @@ import dataclasses
 from typing import Any
 
 from holdfast.chaos.bugs import BUGS, inject_bug
-from holdfast.chaos.checkers.availability import NoFailedRequest, RejectsWrites, ServesThrough
+from holdfast.chaos.checkers.availability import AvoidsSlowDisk, NoFailedRequest, RejectsWrites, ServesThrough
 from holdfast.chaos.checkers.final_state import EverythingAudited, NoUnexpectedEnd
 from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
@@ -21,7 +21,7 @@ from holdfast.chaos.checkers.stability import NoElection, NoSeal
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.load_balancer import DETECTION_S, LoadBalancer
-from holdfast.chaos.nemesis.disks import full_disk, size_limited_disks
+from holdfast.chaos.nemesis.disks import full_disk, prepare_disks, size_limited_disks, slow_sync
 from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.network import isolate
 from holdfast.chaos.nemesis.paused_worker import PAUSED_REGISTER, pause_worker_across
@@ -64,6 +64,8 @@ GRACE_S = 3.0
 _SOON_SEALED = {"seal": {"quorum_loss_grace": f"{GRACE_S:g}s", "on_quorum_return": "peers"}}
 
 _FULL = full_disk("all", left_mib=24)
+
+_SLOW = slow_sync("leader", 800)
 
 _FLOOD = flood("leader", verify=False)  # a stalled node does not respond
 
@@ -118,6 +120,12 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "timeline": [at(1, _FULL, until=8)],
         "duration_s": 9,
         "invariants": safe(RejectsWrites(_FULL.name, "NoSpace", after_s=4)),
+    },
+    "ignore-slow-disk": {
+        "setup": [prepare_disks],
+        "timeline": [at(1, _SLOW, until=21)],
+        "duration_s": 22,
+        "invariants": safe(AvoidsSlowDisk(_SLOW.name, after_s=10, read_s=0.4)),
     },
     "outlive-lease": {
         "workload": [Leases(rate=4.0, ttl_s=2, bound_s=LEASE_BOUND_S), Registers(clients=1)],
