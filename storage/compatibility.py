@@ -107,3 +107,8 @@ revokes_tokens_by_mount = _from(FeatureLevel.V0_5)
 
 answers_lease_queries = _from(FeatureLevel.V0_5)
 """Other clusters say whether they have leases under a prefix."""
+
+# False while a member may run 0.5.0. Remove these with feature level 4.
+
+separates_revocation_queues = _from(FeatureLevel.V0_6)
+"""A leader finds the work that follows an explicit revocation and an expiry in separate queues."""

@@ -12,12 +12,13 @@ from datetime import datetime
 from holdfast.core.background.garbage_collection import remove_below
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration
+from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import legacy_markers
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
-from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix
+from holdfast.core.tokens.store import AuthenticatedToken, Cleanup, tokens_prefix
 from holdfast.core.wrapping import wrapping_prefix
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.inconsistency import (
@@ -42,12 +43,16 @@ CURSORS_MAX = 1000
 
 
 class EndedTokens:
-    """The leader's cursors: the current namespace, the current token in each, and the position in a token's leases.
+    """The leader's cursors in one queue: the namespace, the token in each, and the position in a token's leases.
 
     Work is scheduled round-robin, so that a tenant with many revoked tokens or leases cannot delay others.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, queue: Cleanup, folders: EmptyFolders) -> None:
+        self.queue = queue
+        self._folders = folders
+        self._backlogs: set[str] = set()
+        """The queue's paths in the namespaces where it had tokens at the last visit."""
         self._turn = self._empty = 0
         self.all_clear = False
         """Whether every namespace has been examined in this round and had no revoked tokens to clean up after."""
@@ -79,11 +84,19 @@ class EndedTokens:
         """Advance the cursor after a step has committed. Otherwise the step is repeated."""
         self._next()
 
+    async def count(self, txn: Transaction) -> int:
+        """Return the number of waiting tokens."""
+        counts = {path: await txn.count(path) for path in self._backlogs}
+        self._backlogs = {path for path, count in counts.items() if count}
+        return sum(counts.values())
+
     async def _step_in_scope(self, txn: Transaction, scope: Scope, now: datetime) -> bool:
-        view = txn.view(tokens_prefix(scope))
-        names = await view.list("ended", after=self._token.get(scope.uuid, ""), limit=TOKENS)
+        path = f"{tokens_prefix(scope)}/{self.queue}"
+        names = await self._folders.list(txn, path, after=self._token.get(scope.uuid, ""), limit=TOKENS)
         if not names and self._token.pop(scope.uuid, ""):
-            names = await view.list("ended", limit=TOKENS)
+            names = await self._folders.list(txn, path, limit=TOKENS)
+        if names:
+            self._backlogs.add(path)
         for index, token_hash in enumerate(names, 1):
             await throttle(index)
             self._remember(self._token, scope.uuid, token_hash)
@@ -107,13 +120,19 @@ class EndedTokens:
             async with isolated(txn) as item:
                 entry = await store.entry_at(view, child)
                 if entry is not None:
-                    await store.revoke(view, AuthenticatedToken(child, entry, scope))
+                    await store.revoke(view, AuthenticatedToken(child, entry, scope), self.queue)
                 elif namespace_id := await view.get(f"child/{token_hash}/{child}"):
                     await _revoke_in_namespace(txn, namespace_id.decode(), child)
                 view.delete(f"child/{token_hash}/{child}")
             skipped += item.is_skipped
         records = await remove_below(txn, cubbyhole_of(scope, token_hash), RECORDS)
-        after = await expiration.mark_page(txn, f"token/{token_hash}", now, after=self._after.get(token_hash, ""))
+        after = await expiration.mark_page(
+            txn,
+            f"token/{token_hash}",
+            now,
+            after=self._after.get(token_hash, ""),
+            is_explicit=self.queue is Cleanup.REVOKED,
+        )
         if after:
             self._next = functools.partial(self._remember, self._after, token_hash, after)
         else:
@@ -126,7 +145,7 @@ class EndedTokens:
         if await txn.get(wrapped) is not None:  # a wrapping token that was never unwrapped
             txn.delete(wrapped)
         await legacy_markers.remove_child_token_marker(view, token_hash)
-        view.delete(f"ended/{token_hash}")
+        view.delete(f"{self.queue}/{token_hash}")
         return True
 
 

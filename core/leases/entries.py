@@ -9,6 +9,8 @@ import msgspec
 
 from holdfast.storage.decoding import FORMAT, decode_record
 
+EXPLICIT_SUFFIX = "-explicit"
+
 
 class LeaseState(enum.StrEnum):
     """The state of a lease.
@@ -41,6 +43,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     due: the time under which the lease is indexed for its next check or revocation attempt.
     tries: the number of failed revocation attempts.
     problem: the error class of the last failure, with the engine's explanation if it may be shown.
+    explicit: someone revoked the lease or its token, so it does not wait behind expired leases. From feature level 5.
     force: remove the lease even if the engine fails.
     unconfirmed_until: while the side effect that creates the secret is unconfirmed, the latest time at which it can
         take effect (see `plugin/side_effects.py`). Until it is confirmed, the lease has a short provisional TTL.
@@ -68,6 +71,7 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     tries: int = 0
     problem: str = ""
     force: bool = False
+    explicit: bool | msgspec.UnsetType = msgspec.UNSET
     generation: int = 0
     unconfirmed_until: datetime | None = msgspec.field(default=None, name="acting_until")
     format: int = FORMAT
@@ -76,6 +80,11 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
     def ref(self) -> str:
         """The random last segment of the ID, which is unique on its own."""
         return self.id.rpartition("/")[2]
+
+    @property
+    def queue(self) -> str:
+        """The name of the queue in which the lease waits for its revocation. Each mount has two."""
+        return self.mount + EXPLICIT_SUFFIX if self.explicit is True else self.mount
 
     @property
     def expires(self) -> datetime:

@@ -15,6 +15,7 @@ from holdfast.core.leases import store
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.storage import compatibility
 from holdfast.storage.batch import MAX_BATCH_BYTES
 from holdfast.storage.inconsistency import (
     isolated,
@@ -66,13 +67,16 @@ async def mark(
     before: int | None = None,
     again: bool = False,
     force: bool = False,
+    is_explicit: bool = True,
 ) -> None:
     """Mark leases for revocation, whether or not they have expired.
 
     before: mark only leases of earlier generations (see `revocation_jobs.py`).
     again: also retry irrevocable leases.
     force: remove the leases even if their engines fail.
+    is_explicit: False if they only follow a token's expiry.
     """
+    explicit = is_explicit and compatibility.separates_revocation_queues(await txn.feature_level())
     view = txn.view(LEASES_PREFIX)
     for count, lease_id in enumerate(ids, 1):
         await throttle(count)
@@ -84,8 +88,14 @@ async def mark(
         if entry is None or (before is not None and entry.generation >= before):
             continue
         stuck = again and entry.state is LeaseState.IRREVOCABLE
-        if entry.state is LeaseState.HELD or stuck or (force and not entry.force):
-            store.mark_for_revocation(view, entry, now, force=force)
+        overtakes = explicit and entry.explicit is not True and not entry.tries and entry.due <= now
+        if (
+            entry.state is LeaseState.HELD
+            or stuck
+            or (overtakes and entry.is_outstanding())
+            or (force and not entry.force)
+        ):
+            store.mark_for_revocation(view, entry, now, force=force, explicit=explicit)
 
 
 async def mark_postponed(txn: Transaction, now: datetime) -> None:
@@ -117,11 +127,11 @@ def _postpone(txn: Transaction, path: str) -> None:
     txn.put(f"{LEASES_PREFIX}/{_POSTPONED}/{path.rpartition('/')[2]}", path.encode())
 
 
-async def mark_page(txn: Transaction, index: str, now: datetime, *, after: str) -> str:
+async def mark_page(txn: Transaction, index: str, now: datetime, *, after: str, is_explicit: bool) -> str:
     """Mark one page of the leases in an index ("mount/<uuid>" or "token/<hash>"). Return the next cursor, or ""."""
     view = txn.view(LEASES_PREFIX)
     refs = await view.list(index, after=after, limit=PAGE)
-    await mark(txn, await ids_to_mark(txn, [f"{index}/{ref}" for ref in refs]), now)
+    await mark(txn, await ids_to_mark(txn, [f"{index}/{ref}" for ref in refs]), now, is_explicit=is_explicit)
     return refs[-1] if len(refs) >= PAGE else ""
 
 

@@ -2,8 +2,8 @@
 
 All work is found through time-ordered indexes in storage, so a new leader loads nothing and simply continues.
 
-The queue is processed in expiration order, in fair shares. Requests have priority: marking never outpaces
-revocation, and the rate drops as event loop lag or write latency grows, since reads wait for both. The work sleeps for
+Each queue is processed in order of time, in fair shares. Requests have priority: marking never outpaces
+revocation, and the rate drops as event loop lag or sync time grows, since reads wait for both. The work sleeps for
 2 ms after every few leases (`background/throttle.py`). Scans skip RocksDB tombstones (10 ms after 10,000 revocations),
 so they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a second is
 halved. Metrics report the queue's length and age.
@@ -16,6 +16,7 @@ import contextlib
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Protocol
 
 import structlog
@@ -25,6 +26,7 @@ from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.imports.state import Phase, import_state, is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, token_prefix_revocation
+from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.irrevocable import IrrevocableScan
@@ -36,6 +38,7 @@ from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import Engine
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import Tenant
+from holdfast.core.tokens.store import Cleanup
 from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import (
@@ -75,16 +78,18 @@ GAP_S = 5.0
 RATE_PER_S = 250
 """The default limit on revocations started per second."""
 
-_WRITE_WEIGHT = 0.4
-"""The factor by which the duration of a lease write is multiplied to compare it with event loop lag.
+_SYNC_WEIGHT = 0.4
+"""The factor by which the duration of the leader's disk sync is multiplied to compare it with event loop lag.
 
-The larger of the two values lowers the revocation rate (`RevocationQueue.adapt`). Slow writes count because reads wait
-until the leader's disk has the committed entries. With this factor, writes of 25 leases each are in progress a tenth of
-the time.
+The larger of the two values lowers the revocation rate (`RevocationQueue.adapt`). Slow syncs count because reads wait
+until the leader's disk has the committed entries. With this factor, syncs for 25 leases each are in progress a tenth of
+the time. The duration of a commit would also count the distance to the other nodes, which is no load.
 """
 
 _MOUNTS = 100
 """The number of mounts whose pending revocations one step fetches."""
+
+QUEUES = ("revoked_tokens", "expired_tokens", "revoked_leases", "expired_leases")
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -94,6 +99,10 @@ class Observer(Outcomes, Protocol):
 
     def leases_waiting(self, *, overdue_s: float, irrevocable: int, waiting: int) -> None:
         """Report the age of the oldest overdue lease and the latest counts of irrevocable and pending leases."""
+        ...
+
+    def revocation_queue(self, queue: str, length: int) -> None:
+        """Report the length of one of the QUEUES."""
         ...
 
 
@@ -132,7 +141,11 @@ class ExpirationManager:
         self._grace_s = grace_s
         self._term = -1
         self._since = self._last_step_s = runtime.monotonic()
-        self._ended_tokens = EndedTokens()
+        self._folders = EmptyFolders()
+        consensus.subscribe(self._folders.applied)
+        self._ended_tokens: list[EndedTokens] = []
+        self._tokens_counted_s = -COUNT_S
+        self._explicit_count = 0
         self._irrevocable = IrrevocableScan()
         self._job: revocation_jobs.RunningJob | None = None
         self._queue = RevocationQueue(rate_per_s, runtime.monotonic())
@@ -175,14 +188,18 @@ class ExpirationManager:
         at = self._work_marker()
         if at != self._at:
             self._at, self._done = at, False
-            self._ended_tokens.begin_round()
+            for tokens in self._ended_tokens:
+                tokens.begin_round()
         if self._done:
             return False
         txn = self._transaction()
         state = await checked_job(txn, import_state(txn), self._runtime.on_inconsistent)
         if state.phase is Phase.IMPORTING:  # a lease's token may not have been imported yet
             return False
-        more = await self._run_stage(self._clear_ended_tokens)
+        more = False
+        for tokens in self._ended_tokens:
+            more = await self._run_stage(partial(self._clear_ended_tokens, tokens)) or more
+        await self._run_stage(self._count_ended_tokens)
         more = await self._run_stage(self._run_job_step) or more
         more = await self._run_stage(self._revoke_tokens) or more
         await self._run_stage(self._mark_postponed)
@@ -193,7 +210,7 @@ class ExpirationManager:
         await self._run_stage(self._queue_irrevocable)
         self._begin()
         has_work = more or self._found or self._irrevocable.in_round or self._queue.busy
-        self._done = self._ended_tokens.all_clear and not (has_work or grace or at[1] is None)
+        self._done = all(each.all_clear for each in self._ended_tokens) and not (has_work or grace or at[1] is None)
         return more
 
     async def _run_stage(self, stage: Callable[[Transaction], Awaitable[bool]]) -> bool:
@@ -226,6 +243,8 @@ class ExpirationManager:
         if not term:
             if self._term >= 0:
                 self._observer.leases_waiting(overdue_s=0.0, irrevocable=0, waiting=0)
+                for name in QUEUES:
+                    self._observer.revocation_queue(name, 0)
             self._term = -1
             self._queue.clear()
             return False
@@ -237,7 +256,9 @@ class ExpirationManager:
             raise
         if term != self._term or clock - self._last_step_s > GAP_S:
             self._term, self._since = term, clock
-            self._ended_tokens, self._job = EndedTokens(), None
+            self._folders.clear()
+            self._ended_tokens = [EndedTokens(queue, self._folders) for queue in Cleanup]
+            self._job = None
             self._due.clear()
             self._queue.clear()
             self._after, self._overdue_s = "", 0.0
@@ -259,12 +280,19 @@ class ExpirationManager:
         await expiration.check_due(txn, [lease_id for lease_id, _ in due], self._runtime.now())
         return not await self._commit(txn) or len(due) >= expiration.PAGE
 
-    async def _clear_ended_tokens(self, txn: Transaction) -> bool:
-        more = await self._ended_tokens.run_step(txn, self._runtime.now())
+    async def _clear_ended_tokens(self, tokens: EndedTokens, txn: Transaction) -> bool:
+        more = await tokens.run_step(txn, self._runtime.now())
         if not await self._commit(txn):
             return True
-        self._ended_tokens.done()
+        tokens.done()
         return more
+
+    async def _count_ended_tokens(self, txn: Transaction) -> bool:
+        if self._runtime.monotonic() - self._tokens_counted_s >= COUNT_S:
+            self._tokens_counted_s = self._runtime.monotonic()
+            for tokens in self._ended_tokens:
+                self._observer.revocation_queue(f"{tokens.queue.name.lower()}_tokens", await tokens.count(txn))
+        return False
 
     async def _run_job_step(self, txn: Transaction) -> bool:
         if self._job is None:
@@ -294,8 +322,9 @@ class ExpirationManager:
             return True
         began = self._runtime.monotonic()
         outcome = await self._consensus.propose(txn.batch(), timeout_s=PROPOSE_S)
-        self._write_s = self._runtime.monotonic() - began
-        if self._write_s <= PROPOSE_S:
+        took_s = self._runtime.monotonic() - began
+        self._write_s += took_s
+        if took_s <= PROPOSE_S:
             # A slow disk is not an outage: it must not extend the grace period forever.
             self._last_step_s = self._runtime.monotonic()
         return not isinstance(outcome, Conflicted)
@@ -314,7 +343,7 @@ class ExpirationManager:
         pauses_s = set[float]()
         hold_external = not await is_activated(txn)
         view, now = txn.view(LEASES_PREFIX), self._runtime.now()
-        mounts = await view.list("revoke", after=self._after, limit=_MOUNTS)
+        mounts = await self._folders.list(txn, f"{LEASES_PREFIX}/revoke", after=self._after, limit=_MOUNTS)
         namespaces = None
         for mount in (name.removesuffix("/") for name in mounts):
             room = self._queue.capacity(mount)
@@ -334,11 +363,14 @@ class ExpirationManager:
         if not self._after:
             irrevocable = len(await view.list("irrevocable", limit=1000))
             if not self._any:
-                self._count, self._counted_s = 0, -COUNT_S
+                self._count = self._explicit_count = 0
+                self._counted_s = -COUNT_S
             elif clock - self._counted_s >= COUNT_S:
-                self._count = await store.count_waiting(self._transaction(), now)
+                self._count, self._explicit_count = await store.count_waiting(self._transaction(), now)
                 self._counted_s = clock
             self._observer.leases_waiting(overdue_s=self._overdue_s, irrevocable=irrevocable, waiting=self._count)
+            self._observer.revocation_queue("revoked_leases", self._explicit_count)
+            self._observer.revocation_queue("expired_leases", self._count - self._explicit_count)
             self._overdue_s, self._found, self._any = 0.0, self._any, False
         return bool(self._after)
 
@@ -348,7 +380,7 @@ class ExpirationManager:
         if due and await is_activated(txn):
             namespaces = await stored_namespaces(txn)
             for entry in due:
-                if self._queue.capacity(entry.mount):
+                if self._queue.capacity(entry.queue):
                     self._enqueue(entry, [entry.id], namespaces)
         return False
 
@@ -357,7 +389,7 @@ class ExpirationManager:
         place = namespaces.locate("", first.mount_path)
         tenant = Tenant(place.scope.path, place.path)
         batchable = self._revoker.batchable(first)
-        self._queue.add(first.mount, ids, self._runtime.monotonic(), batchable=batchable, tenant=tenant)
+        self._queue.add(first.queue, ids, self._runtime.monotonic(), batchable=batchable, tenant=tenant)
 
     def _begin(self) -> None:
         """Start as many queued revocations as the limits allow, if this node is the leader."""
@@ -406,11 +438,12 @@ class ExpirationManager:
         """
         began_s = self._runtime.monotonic()
         deadline_s = began_s + until_beat_s(seconds)
-        pause_s = min(max(BUSY_S, self._marked / self._queue.rate_per_s), GAP_S / 2)
+        pause_s = min(max(BUSY_S, self._marked / self._queue.rate_per_s - self._write_s), GAP_S / 2)
         if self._done:  # idle: wake up only once, on the shared beat
             pause_s = deadline_s - began_s
         await asyncio.sleep(pause_s)
-        self._queue.adapt(max(self._runtime.monotonic() - began_s - pause_s, self._write_s * _WRITE_WEIGHT))
+        sync_s = self._consensus.status().sync_s if self._write_s else 0.0
+        self._queue.adapt(max(self._runtime.monotonic() - began_s - pause_s, sync_s * _SYNC_WEIGHT))
         self._write_s = 0.0
         while not self._wake.is_set() and (left_s := deadline_s - self._runtime.monotonic()) > 0:
             self._begin()

@@ -1,6 +1,7 @@
 """The leader's in-memory queue of pending revocations, per mount, with rate and concurrency limits.
 
 Namespaces and their mounts have fair shares, so a hanging external system delays no other mount. Time is passed in.
+A mount's explicit revocations and its expiries are scheduled like two mounts that take turns in one share.
 """
 
 from __future__ import annotations
@@ -66,7 +67,8 @@ class RevocationQueue:
         self._burst = max(min(rate_per_s, BURST_MAX), rate_per_s * BURST_S)
         self._budget, self._budget_at_s = self._burst, clock_s
         self._mounts: dict[str, _Mount] = {}
-        self._known: set[str] = set()
+        self._known: dict[str, str] = {}
+        """The mount of each queued or running lease."""
         self._put_off: dict[str, float] = {}
         self.slots = FairQueue[str](RUNNING_MAX)
         """Each running revocation holds a slot, and each mount that is ready waits for one."""
@@ -89,13 +91,27 @@ class RevocationQueue:
     ) -> None:
         """Queue a mount's pending leases, oldest first. Queued, running and postponed leases are skipped."""
         self._put_off = {lease_id: at_s for lease_id, at_s in self._put_off.items() if at_s > clock_s}
+        for lease_id in ids:
+            if self._known.get(lease_id, mount) != mount:
+                self._withdraw(lease_id)
         new_ids = [lease_id for lease_id in ids if lease_id not in self._known and lease_id not in self._put_off]
         if new_ids:
             state = self._mounts.setdefault(mount, _Mount(tenant or Tenant(mount=mount), batchable))
             state.batchable = batchable
             state.queued.extend(new_ids)
-            self._known.update(new_ids)
+            self._known.update(dict.fromkeys(new_ids, mount))
             self._request_slot(mount)
+
+    def _withdraw(self, lease_id: str) -> None:
+        """Take a lease out of its former queue, unless it is running or next."""
+        queued = self._mounts[self._known[lease_id]].queued
+        if lease_id in queued and lease_id != queued[0]:
+            queued.remove(lease_id)
+            self._forget([lease_id])
+
+    def _forget(self, ids: Sequence[str]) -> None:
+        for lease_id in ids:
+            self._known.pop(lease_id, None)
 
     def next(self, clock_s: float) -> tuple[str, list[str]] | None:
         """Return the next mount and the leases to revoke, or None if none may start. Call `ended` afterwards."""
@@ -139,7 +155,7 @@ class RevocationQueue:
 
     def ended(self, mount: str, ids: Sequence[str], took_s: float = 0.0) -> None:
         """Record that a batch from `next` has finished, successfully or not, after `took_s` seconds."""
-        self._known.difference_update(ids)
+        self._forget(ids)
         state = self._mounts[mount]
         state.running -= 1
         self.slots.release(state.tenant)
@@ -155,7 +171,7 @@ class RevocationQueue:
             self.slots.release(self._mounts[self._chosen].tenant)
             self._chosen = None
         for name, mount in list(self._mounts.items()):
-            self._known.difference_update(mount.queued)
+            self._forget(mount.queued)
             mount.queued.clear()
             if not mount.running:
                 del self._mounts[name]

@@ -2,7 +2,7 @@
 
 entry/<id>                     the lease
 due/<slot>/<ref>               its ID, by the time of its next check (see `times.slot`)
-revoke/<uuid>/<slot>/<ref>     its ID, by mount and time of the next revocation attempt
+revoke/<queue>/<slot>/<ref>    its ID, by `LeaseEntry.queue` and time of the next revocation attempt
 token/<hash>/<ref>             its ID, by owning token
 auth/<uuid>/<ref>              its ID, by the auth method of its owning batch token
 mount/<uuid>/<ref>             its ID, by issuing mount
@@ -23,7 +23,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from holdfast.core.background.throttle import throttle
-from holdfast.core.leases.entries import LeaseEntry, LeaseState, decode, encode
+from holdfast.core.leases.entries import EXPLICIT_SUFFIX, LeaseEntry, LeaseState, decode, encode
 from holdfast.core.leases.times import SLOT_S, overdue, slot, slot_start
 from holdfast.core.plugin import StorageView
 from holdfast.storage.bad_records import MissingRecord, undecodable
@@ -97,10 +97,18 @@ def remove(view: StorageView, entry: LeaseEntry) -> None:
         view.delete(f"{index}/{entry.ref}")
 
 
-def mark_for_revocation(view: StorageView, entry: LeaseEntry, now: datetime, *, force: bool = False) -> None:
+def mark_for_revocation(
+    view: StorageView, entry: LeaseEntry, now: datetime, *, force: bool = False, explicit: bool = False
+) -> None:
     """Mark a lease that was loaded in this transaction for immediate revocation, and reset its attempt count."""
     after = msgspec.structs.replace(
-        entry, state=LeaseState.REVOKING, due=now, tries=0, problem="", force=entry.force or force
+        entry,
+        state=LeaseState.REVOKING,
+        due=now,
+        tries=0,
+        problem="",
+        force=entry.force or force,
+        explicit=explicit or entry.explicit,
     )
     change(view, entry, after)
 
@@ -117,15 +125,17 @@ async def pending_revocations(
     return await _scan_slots(view, f"revoke/{mount}", None, limit, only=lambda when: overdue(when, now))
 
 
-async def count_waiting(txn: Transaction, now: datetime) -> int:
-    """Return the number of leases that have ended but are not yet revoked."""
+async def count_waiting(txn: Transaction, now: datetime) -> tuple[int, int]:
+    """Return the number of leases that have ended but are not yet revoked, and how many of them ended explicitly."""
     view = txn.view(LEASES_PREFIX)
     trees = [(f"revoke/{name.removesuffix('/')}", None) for name in await view.list("revoke")]
-    count = 0
+    count = explicit = 0
     for tree, latest in (("due", now - timedelta(seconds=SLOT_S)), *trees):
         async for path in _slots(view, tree, latest):
-            count += await txn.count(f"{LEASES_PREFIX}/{tree}/{path}")
-    return count
+            in_slot = await txn.count(f"{LEASES_PREFIX}/{tree}/{path}")
+            count += in_slot
+            explicit += in_slot if tree.endswith(EXPLICIT_SUFFIX) else 0
+    return count, explicit
 
 
 async def _scan_slots(
@@ -191,5 +201,5 @@ def _indexes(entry: LeaseEntry) -> list[str]:
 def _time_index_key(entry: LeaseEntry) -> str:
     if entry.state is LeaseState.IRREVOCABLE:
         return f"irrevocable/{entry.ref}"
-    tree = "due" if entry.state is LeaseState.HELD else f"revoke/{entry.mount}"
+    tree = "due" if entry.state is LeaseState.HELD else f"revoke/{entry.queue}"
     return f"{tree}/{slot(entry.due)}/{entry.ref}"

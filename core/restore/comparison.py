@@ -11,6 +11,7 @@ from uuid import UUID
 
 import msgspec
 import structlog
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.common import json_codec
@@ -221,7 +222,7 @@ class Comparison:
             if (record := await self._replaced().get(f"{mount.prefix}/{name}")) is not None:
                 self._add({f"{lease.mount_view}/{name}": record})
         generation = await revocation_jobs.generation(self._snapshot().view(LEASES_PREFIX))
-        lease = replace(lease, generation=generation, renewable=False)
+        lease = replace(lease, generation=generation, renewable=False, explicit=UNSET)  # the level may fall
         self._add(
             _below(LEASES_PREFIX, store.records_of(lease)) | {f"{PREFIX}/{LEASES}/{lease.ref}": lease.id.encode()}
         )

@@ -11,6 +11,7 @@ vault-key                the key that verifies tokens imported from Vault (`vaul
 access-key/<name>        the token's access key (`access_keys.py`)
 revoked-prefixes         the creation paths whose tokens are revoked and await deletion (`revoked_prefixes.py`)
 ended/<hash>             empty: the token was revoked and awaits cleanup (`leases/ended_tokens.py`)
+expired/<hash>           the same for a token that expired, from feature level 5
 
 All records are under `local/token/` (see `mounts/scope.py` for other namespaces), because a token belongs to one
 cluster and one namespace. An accessor identifies a token for lookup or revocation but cannot authenticate.
@@ -22,6 +23,7 @@ token therefore invalidates all its descendants immediately; their records are s
 from __future__ import annotations
 
 import base64
+import enum
 from collections.abc import AsyncGenerator, Callable, Container
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -266,7 +268,14 @@ async def depth(view: StorageView, entry: TokenEntry) -> int:
     return count
 
 
-async def revoke(view: StorageView, token: AuthenticatedToken) -> None:
+class Cleanup(enum.StrEnum):
+    """The folders in which deleted tokens await their cleanup."""
+
+    REVOKED = "ended"
+    EXPIRED = "expired"
+
+
+async def revoke(view: StorageView, token: AuthenticatedToken, queue: Cleanup = Cleanup.REVOKED) -> None:
     """Revoke a token, which also invalidates all its descendants."""
     view.delete(f"id/{token.hash}")
     view.delete(f"accessor/{(await _hashes(view)).accessor(token.entry.accessor)}")
@@ -274,7 +283,7 @@ async def revoke(view: StorageView, token: AuthenticatedToken) -> None:
         view.delete(f"child/{token.entry.parent}/{token.hash}")
     if token.entry.path.startswith(ACCESS_KEY_PATH):
         view.delete(f"access-key/{access_key_name(token)}")
-    view.put(f"ended/{token.hash}", b"")
+    view.put(f"{queue}/{token.hash}", b"")
 
 
 def access_key_name(token: AuthenticatedToken) -> str:

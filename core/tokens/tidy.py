@@ -8,7 +8,8 @@ from datetime import datetime
 from holdfast.core.background.throttle import throttle
 from holdfast.core.plugin import StorageView
 from holdfast.core.tokens import store
-from holdfast.core.tokens.store import AuthenticatedToken
+from holdfast.core.tokens.store import AuthenticatedToken, Cleanup
+from holdfast.storage import compatibility
 from holdfast.storage.inconsistency import (
     isolated,
 )
@@ -33,11 +34,13 @@ async def page(view: StorageView, after: str) -> tuple[Sequence[str], str]:
 async def sweep(view: StorageView, hashes: Sequence[str], now: datetime, *, mounted: Container[str]) -> list[str]:
     """Delete the invalid tokens among `hashes` and return their hashes."""
     removed = []
+    has_own_queue = compatibility.separates_revocation_queues(await view.feature_level())
     for index, name in enumerate(hashes, 1):
         await throttle(index)
         async with isolated(view):
             entry = await store.entry_at(view, name)
             if entry is not None and not await store.is_valid(view, entry, now, mounted):
-                await store.revoke(view, AuthenticatedToken(name, entry))
+                queue = Cleanup.EXPIRED if has_own_queue and entry.ended(now) else Cleanup.REVOKED
+                await store.revoke(view, AuthenticatedToken(name, entry), queue)
                 removed.append(name)
     return removed

@@ -235,6 +235,12 @@ class Metrics:
             "lease_revocations_waiting",
             "On the leader: expired leases that are not revoked yet, as counted within the last 15 s.",
         )
+        self._revocation_queues = Gauge(
+            "holdfast_revocation_queue_length",
+            "On the leader: revoked or expired tokens and leases that await cleanup, as counted within the last 20 s.",
+            ["queue"],
+            registry=self._registry,
+        )
         self._leases_irrevocable = self._gauge(
             "leases_irrevocable",
             "On the leader: irrevocable leases, up to 1000; see sys/leases/count?type=irrevocable.",
@@ -292,6 +298,10 @@ class Metrics:
         self._snapshot_bytes.set(size)
         self._snapshot_seconds.set(seconds)
         self._snapshot_index.set(index)
+
+    def revocation_queue(self, queue: str, length: int) -> None:
+        """Record the length of one of the leader's revocation queues."""
+        self._revocation_queues.labels(queue).set(length)
 
     def leases_waiting(self, *, overdue_s: float, irrevocable: int, waiting: int) -> None:
         """Record the leader's backlog of lease revocations."""

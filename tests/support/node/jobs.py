@@ -23,6 +23,10 @@ class Counts:
     def __init__(self) -> None:
         self.revocations: Counter[str] = Counter()
         self.waiting, self.queue = (0.0, 0), 0
+        self.lengths: dict[str, int] = {}
+
+    def revocation_queue(self, queue: str, length: int) -> None:
+        self.lengths[queue] = length
 
     def lease_revoked(self, outcome: str) -> None:
         self.revocations[outcome] += 1

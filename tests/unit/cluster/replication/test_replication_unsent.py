@@ -14,8 +14,10 @@ from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
+from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.leases.ended_tokens import EndedTokens
 from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.tokens.store import Cleanup
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.restore.erasures import may_be_erased
 from holdfast.engines.pki import PkiEngine
@@ -387,7 +389,7 @@ async def test_the_children_of_a_token_that_was_revoked_alone_are_orphaned_befor
 
     async def commit_and_clean_up(batch: Batch) -> bool:
         committed, cleanup = await commit(batch), Transaction(paris.consensus, paris.barrier)
-        await EndedTokens().run_step(cleanup, paris.runtime.now())
+        await EndedTokens(Cleanup.REVOKED, EmptyFolders()).run_step(cleanup, paris.runtime.now())
         if cleanup.writes:
             assert await commit(cleanup.batch())
         return committed

@@ -161,6 +161,6 @@ def test_limits_hold_and_no_revocation_runs_twice_concurrently(steps: list[tuple
     while running:
         waiting.ended(*running.pop())
     waiting.clear()
-    assert waiting._known == set()
+    assert not waiting._known
     assert not waiting.busy
     assert not list(waiting.slots.consumers())
