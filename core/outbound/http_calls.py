@@ -97,7 +97,7 @@ class _Call:
             try:
                 response = None
                 if is_repeatable and idle is not None:
-                    with _ignore_lost_connection():
+                    with _IgnoreLostConnection():
                         response = self._send(connection)
                 response = response or self._send(connection)
             except BaseException:
@@ -117,15 +117,19 @@ class _Call:
             return await slot.run(self.run)
         try:
             with self._attempt:
-                response = None
-                with _ignore_lost_connection(), self._sending():
-                    response = await exchange.start() or await slot.run(exchange.finish)
-                response = response or await slot.run(self._send, connection)
+                response = await self._exchange(slot, connection, exchange)
         except BaseException:
             slot.after_thread(connection.close)
             raise
         self._release(connection)
         return response
+
+    async def _exchange(self, slot: Slot, connection: PooledConnection, exchange: http.Exchange) -> http.Response:
+        with _IgnoreLostConnection(), self._sending():
+            if (response := await exchange.start()) is not None:
+                return response
+            return await slot.run(exchange.finish)
+        return await slot.run(self._send, connection)
 
     def _start_clock(self) -> None:
         self._expires_s = min(self._caller.expires_s, time.monotonic() + self._limits.total_s)
@@ -160,13 +164,12 @@ class _Call:
             self._pools.put(self._key, connection)
 
 
-@contextlib.contextmanager
-def _ignore_lost_connection() -> Iterator[None]:
-    try:
-        yield
-    except http.HttpError as error:
-        if _classify(error) is not Outcome.FAILED:
-            raise
+class _IgnoreLostConnection:
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> bool:
+        return isinstance(error, http.HttpError) and _classify(error) is Outcome.FAILED
 
 
 def _split(url: str) -> tuple[str, str]:
