@@ -158,8 +158,6 @@ class ClientConfig:
         settings: dict[str, Any] = {}
         if address := lookup(env, "ADDR"):
             settings["addresses"] = address
-        if overrides.get("addresses") is None:
-            settings["ports"] = _find_port_choice(env)
         settings["proxy_url"] = lookup(env, "PROXY_ADDR") or lookup(env, "HTTP_PROXY")
         for name, key in (
             ("CACERT", "ca_file"),
@@ -191,6 +189,8 @@ class ClientConfig:
             elif value := lookup(env, "CAPATH"):
                 settings["ca_data"] = read_ca_directory(Path(value))
                 settings["ca_directory"] = Path(value)
+        if overrides.get("addresses") is None and not _has_tls_pipe(settings):
+            settings["ports"] = _find_port_choice(env)
         if not settings.get("token"):
             settings["token"] = read_token_file((home or Path.home()) / TOKEN_FILE_NAME)
         return cls(**settings)
@@ -199,6 +199,15 @@ class ClientConfig:
 def lookup(environment: Mapping[str, str], name: str) -> str:
     """Return the first non-empty of `HOLDFAST_<name>`, `VAULT_<name>` and `BAO_<name>`, or an empty string."""
     return next((value for prefix in _PREFIXES if (value := environment.get(f"{prefix}_{name}", "").strip())), "")
+
+
+def _has_tls_pipe(settings: Mapping[str, Any]) -> bool:
+    """Return whether a TLS file can be read only once, which leaves nothing for the probe of the port."""
+    paths = filter(None, map(settings.get, ("ca_file", "client_cert_file", "client_key_file")))
+    try:
+        return any(Path(path).is_fifo() for path in paths)
+    except OSError:  # loading the file reports it
+        return False
 
 
 def _find_port_choice(environment: Mapping[str, str]) -> PortChoice | None:
