@@ -58,13 +58,15 @@ def ask(
 ) -> NodeStatus:
     """Query Health and SealStatus of the node at host:port. ca_file: None for a listener without TLS.
 
-    server_name: the name to verify, if `address` is this host's own; no proxy is used for it.
+    server_name: the name to verify, if `address` is this host's own.
     """
     try:
         credentials = None if ca_file is None else grpc.ssl_channel_credentials(ca_file.read_bytes())
     except OSError as error:
         return NodeStatus(problem=f"the CA {ca_file} cannot be read: {error.strerror}")
-    options = [("grpc.ssl_target_name_override", server_name), ("grpc.enable_http_proxy", 0)] if server_name else []
+    options: list[tuple[str, Any]] = [("grpc.enable_http_proxy", 0)]  # nodes never reach each other through a proxy
+    if server_name:
+        options.append(("grpc.ssl_target_name_override", server_name))
     with (
         grpc.insecure_channel(address, options)
         if credentials is None
