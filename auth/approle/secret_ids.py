@@ -84,7 +84,11 @@ def secret_id_paths() -> Sequence[PathSpec]:
             {
                 Operation.LIST: listing,
                 Operation.UPDATE: OperationSpec(
-                    _generate, "Generate a secret ID.", _NEW, presentation=Presentation(primary=True, confirm=False)
+                    _generate,
+                    "Generate a secret ID.",
+                    _NEW,
+                    serialize=False,
+                    presentation=Presentation(primary=True, confirm=False),
                 ),
             },
             "Generate or list a role's secret IDs.",
@@ -95,7 +99,10 @@ def secret_id_paths() -> Sequence[PathSpec]:
             f"{base}/custom-secret-id",
             {
                 Operation.UPDATE: OperationSpec(
-                    _generate, "Create a secret ID with a value that you choose.", {"secret_id": _SECRET, **_NEW}
+                    _generate,
+                    "Create a secret ID with a value that you choose.",
+                    {"secret_id": _SECRET, **_NEW},
+                    serialize=False,
                 )
             },
             "Create a custom secret ID for a role.",

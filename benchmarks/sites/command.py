@@ -90,7 +90,7 @@ def sites(
         if any(spec.address for spec in specs):
             raise ServerError("this benchmark starts its own servers: use holdfast, holdfast@COMMIT or vault")
         identities = sign_identities(tokens)
-        columns = []
+        columns: list[Column] = []
         for spec in specs:
             with open_runner() as runner:
                 network = runner.start(Network)

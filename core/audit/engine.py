@@ -130,7 +130,11 @@ class AuditEngine:
         fields = {"input": Text("Value to hash.", required=True, secret=True, bytes_max=1024 * 1024)}
         return PathSpec(
             "{device}",
-            {Operation.UPDATE: OperationSpec(self._hash, "Compute the audit hash of a value.", fields)},
+            {
+                Operation.UPDATE: OperationSpec(
+                    self._hash, "Compute the audit hash of a value.", fields, serialize=False
+                )
+            },
             "Computes the HMAC that represents a value in the audit log.",
             captures=_DEVICE,
             sudo=True,

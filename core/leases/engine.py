@@ -167,7 +167,7 @@ class LeasesEngine:
                 {Operation.LIST: OperationSpec(_list, "List the leases under a path prefix.", PAGING)},
                 sudo=True,
             ),
-            _path("lookup", {Operation.UPDATE: OperationSpec(_lookup, "Look up a lease.", _ID)}),
+            _path("lookup", {Operation.UPDATE: OperationSpec(_lookup, "Look up a lease.", _ID, serialize=False)}),
             _path("renew", {Operation.UPDATE: self.renewing}),
             _path("renew/{lease...}", {Operation.UPDATE: self.renewing}),
             _path("revoke", {Operation.UPDATE: self.revoking}),

@@ -141,7 +141,7 @@ def paths() -> Iterator[PathSpec]:
         yield _path(f"{base}/directory", "An ACME directory.", read_directory, public=True)
         nonce = {Operation.READ: OperationSpec(directory.new_nonce, "Get a new ACME nonce.")}
         yield _path(f"{base}/new-nonce", "Single-use ACME nonces.", nonce, public=True)
-        create_eab = {Operation.UPDATE: OperationSpec(accounts.create_eab_key, "Create an EAB key.")}
+        create_eab = {Operation.UPDATE: OperationSpec(accounts.create_eab_key, "Create an EAB key.", serialize=False)}
         yield _path(
             f"{base}/new-eab",
             "Creates external account binding (EAB) keys, which authorize a client to create an ACME account.",
