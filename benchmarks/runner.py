@@ -11,7 +11,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 import click
 
@@ -26,7 +26,14 @@ from holdfast.benchmarks.servers.contract import Server, ServerError
 from holdfast.benchmarks.wire.contract import ConnectionLost, NotInstalled
 from holdfast.benchmarks.workloads.contract import Plan, Workload
 
-S = TypeVar("S", bound=Server)
+
+class Closable(Protocol):
+    """Something that a run stops when it ends."""
+
+    def close(self) -> None: ...
+
+
+S = TypeVar("S", bound=Closable)
 
 Job = tuple[Workload, Sequence[Server]]
 """A workload, and the servers that run it."""
