@@ -24,7 +24,7 @@ from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import run_handler, view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.failures import attribute_to_mount
-from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence
+from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence, warn_of_unknown_token
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
@@ -271,7 +271,12 @@ class WritePath:
         call.trail.issued_token = None  # that of an earlier evaluation
         if call.request.unique_name:
             await self._stages.unique_names.check(admitted.target.txn, admitted.route, is_remote=call.is_remote)
-        result = await run_handler(admitted)
+        try:
+            result = await run_handler(admitted)
+        except NotFound as error:
+            if (warning := warn_of_unknown_token(admitted, error, self._committer.check_fence)) is None:
+                raise
+            return admitted, warning
         if result.resume is None:
             return admitted, result
         approved = await self._stages.admission.resume(call, admitted.target.txn, result.resume)

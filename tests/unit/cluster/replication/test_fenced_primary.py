@@ -8,7 +8,7 @@ from support.simulated_sites import DR, Site, run_sites
 
 from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS
 from holdfast.gateways.vault.health import health_response
-from holdfast.proto.errors import Unauthenticated, Unavailable
+from holdfast.proto.errors import NotFound, Unauthenticated, Unavailable
 
 Auth = dict[str, Any]
 
@@ -17,11 +17,12 @@ async def create_token(site: Site) -> Auth:
     return (await site.cluster.request("update", "auth/token/create", {}, token=site.token)).auth
 
 
-async def revoke(site: Site, route: str, auth: Auth) -> str:
+async def revoke(site: Site, route: str, auth: Auth, **options: Any) -> str:
     """Revoke a token, and return the warnings."""
     token = auth["client_token"]
     data = {"revoke-self": {}, "revoke-accessor": {"accessor": auth["accessor"]}}.get(route, {"token": token})
-    response = await site.cluster.request("update", f"auth/token/{route}", data, token=site.token if data else token)
+    caller = site.token if data else token
+    response = await site.cluster.request("update", f"auth/token/{route}", data, token=caller, **options)
     return " ".join(response.warnings)
 
 
@@ -69,6 +70,25 @@ def test_fenced_primary_revokes_tokens_and_the_other_site_gets_them_later(is_rep
             await asyncio.sleep(15)
             await paris.recover(f"{DR}/secondary/promote")
         assert [route for route, auth in tokens.items() if await accepts(paris, auth)] == []
+
+    run_sites(scenario)
+
+
+def test_revocation_of_the_other_sites_token_never_succeeds_silently() -> None:
+    async def scenario(london: Site, paris: Site) -> None:
+        await paris.follow(london)
+        await fence(london, paris)
+        await paris.recover(f"{DR}/secondary/promote")
+        auth = (await paris.cluster.request("update", "auth/token/create", {}, token=london.token)).auth
+        for route in ("revoke", "revoke-accessor"):
+            assert "Nothing was revoked" in await revoke(london, route, auth, lenient=True)
+            with pytest.raises(NotFound):
+                await revoke(london, route, auth)
+        with pytest.raises(NotFound):
+            await revoke(london, "revoke-orphan", auth, lenient=True)
+        await revoke(paris, "revoke", auth)
+        with pytest.raises(NotFound):
+            await revoke(paris, "revoke", auth, lenient=True)
 
     run_sites(scenario)
 
