@@ -29,6 +29,8 @@ FAILING_TESTS = {
     "forget-unsent": _KILLED_BY["unsent_is_thrown_away"][0],
     "decrypt-with-wrong-name": "tests/unit/cluster/replication/test_replication_readiness.py"
     "::test_the_check_reads_every_record_once_and_yields_between_pages",
+    "ignore-slow-disk": "tests/unit/cluster/raft/test_raft_distance_and_slow_disks.py"
+    "::test_slow_leader_hands_over_and_its_successor_pauses",
     "worker-skips-barrier": _WORKER_SIMULATION,
     "worker-drops-backlog": _WORKER_SIMULATION,
 }
