@@ -13,6 +13,7 @@ from holdfast.core.assembly import Settings
 from holdfast.core.attention.fallbacks import (
     ReadFallbacks,
 )
+from holdfast.core.attention.index_builder import IndexBuilder
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.housekeeping import Housekeeper
 from holdfast.core.background.mount_index import MountIndex
@@ -101,6 +102,14 @@ class Upkeep:
             report=runtime.on_inconsistent,
             index=index,
         )
+        self._index_builder = IndexBuilder(
+            consensus,
+            engines=engines,
+            barrier=barrier,
+            mounts=index,
+            secondary=replication.is_secondary,
+            report=runtime.on_inconsistent,
+        )
         self._namespaces = replication.own_namespaces(consensus, barrier, index)
         self._filters = replication.path_filters(consensus, barrier, index)
         usage = self._usage = UsageSurvey(
@@ -148,6 +157,7 @@ class Upkeep:
             loop("deferred writes", own(self._deferred.turn)),
             loop("lease queries", own(self._lease_queries)),
             loop("usage", own(self._usage.turn)),
+            loop("attention indexes", own(self._index_builder.turn)),
             loop("namespaces", self._namespaces),
             loop("path filters", self._filters.step),
             loop("promotion readiness", self._replication.readiness.step),

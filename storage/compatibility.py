@@ -112,3 +112,6 @@ answers_lease_queries = _from(FeatureLevel.V0_5)
 
 separates_revocation_queues = _from(FeatureLevel.V0_6)
 """A leader finds the work that follows an explicit revocation and an expiry in separate queues."""
+
+indexes_deadlines = _from(FeatureLevel.V0_6)
+"""Members update a KV mount's index of deadlines when they write a secret."""

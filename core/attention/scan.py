@@ -13,6 +13,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import Engine, Operation, StorageView
 from holdfast.core.plugin.attention import GRACE, AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.bad_records import BadRecord, isolated
+from holdfast.core.plugin.candidate_index import COMPLETE
 from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.records import PREFIX as RESTORE_PREFIX
@@ -22,6 +23,9 @@ from holdfast.proto.errors import Fatal, Unavailable
 from holdfast.storage.transaction import Transaction
 
 _WHOLE_MOUNT = Subject(Kind.MOUNT, "", (Operation.LIST, ""))
+
+_IN_INDEX = "/"
+"""Begins a position in an index, whose order differs from that of its folder."""
 
 
 @dataclass(frozen=True)
@@ -37,10 +41,15 @@ class Scan:
     """Distinguishes the scans of one `base`."""
 
     async def run(self, txn: Transaction, after: str = "") -> AsyncGenerator[tuple[str, list[Item]], None]:
-        """Yield the name and the items of each record that follows `after`."""
+        """Yield the position and the items of each record that follows the position `after`."""
         view = txn.view(self.storage_prefix)
-        if self.check.path.endswith("/"):
-            async for name in scan_tree(view, self.check.path, after):
+        index = self.check.index
+        is_scanning = bool(after) and not after.startswith(_IN_INDEX)
+        if index is not None and not is_scanning and await view.get(index.state_path) == COMPLETE:
+            async for name in scan_tree(view, index.folder, after.removeprefix(_IN_INDEX)):
+                yield _IN_INDEX + name, await self._inspect(txn, view, name)
+        elif self.check.path.endswith("/"):
+            async for name in scan_tree(view, self.check.path, after if is_scanning else ""):
                 yield name, await self._inspect(txn, view, name)
         else:
             yield "", await self._inspect(txn, view, "")
@@ -62,7 +71,7 @@ class Scan:
                 yield Item(_WHOLE_MOUNT, Reason.UNCHECKED)
 
         scan = replace(self, check=replace(self.check, inspect=flag))
-        return [name async for name, items in scan.run(txn) if items]
+        return [position.removeprefix(_IN_INDEX) async for position, items in scan.run(txn) if items]
 
     async def _inspect(self, txn: Transaction, view: StorageView, name: str) -> list[Item]:
         """Check one record. A failure becomes an item, so that it hides neither itself nor the other records."""

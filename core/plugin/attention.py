@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TypeVar
 
+from holdfast.core.plugin.candidate_index import CandidateIndex
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.request import Operation
@@ -124,6 +125,15 @@ class RecordCheck:
 
     The gauges then skip the other records until the folder changes.
     """
+    index: CandidateIndex | None = None
+    """An index of the candidates, which a secrets engine updates. Once it is complete, no other record is read."""
+
+    def may_report(self, record: bytes | None) -> bool:
+        """Return whether a record exists, and `is_candidate` accepts it or fails on it."""
+        try:
+            return record is not None and (self.is_candidate is None or self.is_candidate(record))
+        except Exception:  # noqa: BLE001  (a plugin may raise anything; inspecting the record reports the failure)
+            return True
 
 
 def check_records(

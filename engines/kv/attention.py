@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject
 from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.records import find
+from holdfast.engines.kv.deadlines import DEADLINES, has_deadline
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.kv.rotation.state import FOLDER, Rotation, load_rotation
 
@@ -45,9 +46,18 @@ async def inspect_secret(context: AttentionContext, view: StorageView, path: str
 
 def has_expiry(record: bytes) -> bool:
     """Return whether a secret's current version has an expiry or a scheduled deletion."""
-    secret = decode_secret(record)
-    version = None if secret is None else secret.version(0)
-    return version is not None and bool(version.attributes.expires or version.deletion)
+    return has_deadline(decode_secret(record))
+
+
+SECRETS_CHECK = RecordCheck("meta/", inspect_secret, is_candidate=has_expiry, index=DEADLINES)
+
+
+async def index_repaired(open_view: Callable[[str], StorageView], storage_path: str) -> None:
+    """Update the index after an operator has replaced or deleted a record, if that is a secret's metadata."""
+    mount, _, path = storage_path.partition("/meta/")
+    if path:
+        view = open_view(mount)
+        await DEADLINES.update(view, path, is_candidate=SECRETS_CHECK.may_report(await view.get(f"meta/{path}")))
 
 
 def _subject(path: str) -> Subject:

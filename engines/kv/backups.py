@@ -13,6 +13,7 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     decrypt_backup,
     encrypt_backup,
 )
+from holdfast.engines.kv.deadlines import index_deadline
 from holdfast.engines.kv.details import all_details
 from holdfast.engines.kv.records import (
     DELETED,
@@ -86,6 +87,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     secret = decode_secret(backup.secret)
     assert isinstance(secret, Secret)
     view.put(f"meta/{backup.path}", backup.secret)
+    await index_deadline(view, backup.path, None, secret)
     if backup.policy:
         view.put(f"policy/{secret.id}", backup.policy)
     for number, body in backup.data.items():

@@ -92,7 +92,7 @@ async def write_attributes(ctx: HandlerContext, view: StorageView) -> Response:
         secret = secret.with_attributes(number, attributes)
     if ctx.data["tags"] is not None:
         secret = secret.with_tags(number, ctx.data["tags"])
-    store(ctx, view, before, secret)
+    await store(ctx, view, before, secret)
     return Response(data=version_details(secret, number))
 
 
@@ -103,14 +103,14 @@ async def write_stages(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     if secret.promised and (ctx.data["stage"], ctx.data["remove_from"]) == (PENDING, secret.promised):
         changed = secret.with_promise("")  # no version has the id yet
-        store(ctx, view, secret, changed)
+        await store(ctx, view, secret, changed)
         return Response(data=secret_details(changed))
     numbers = [
         select_version({"version": 0, "version_id": ctx.data[name], "stage": ""}, secret) if ctx.data[name] else None
         for name in ("move_to", "remove_from")
     ]
     changed = secret.with_label(ctx.data["stage"], *numbers)
-    store(ctx, view, secret, changed)
+    await store(ctx, view, secret, changed)
     return Response(data=secret_details(changed))
 
 
@@ -165,7 +165,7 @@ async def _add_version(
     if data.get("settings") and data["settings"]["key"] is not None:
         changed, warnings = await reencrypt_staged(ctx, view, changed, len(record))
     operation = "create" if before is None else ctx.operation.value
-    store(ctx, view, before, attributed(ctx, changed, operation, created=number))
+    await store(ctx, view, before, attributed(ctx, changed, operation, created=number))
     view.put(version_data_key(secret, number), record)
     await prune(view, ctx.fields["path"], secret, dropped, mount, ctx.now)
     return _write_response(ctx, changed, number, warnings)

@@ -27,7 +27,7 @@ from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
-from holdfast.engines.kv.attention import ROTATED_SECRETS, has_expiry, inspect_rotation, inspect_secret
+from holdfast.engines.kv.attention import ROTATED_SECRETS, SECRETS_CHECK, inspect_rotation
 from holdfast.engines.kv.attribution import attributed, without_deletions
 from holdfast.engines.kv.backups import RESTORE, back_up, restore
 from holdfast.engines.kv.batch_reads import read_batch
@@ -121,9 +121,7 @@ class KvEngine:
     inventory = INVENTORY
     attention = (
         RecordCheck("rotation/", inspect_rotation),
-        RecordCheck(
-            "meta/", inspect_secret, applies=lambda options: _version_of(options) != PLAIN, is_candidate=has_expiry
-        ),
+        dataclasses.replace(SECRETS_CHECK, applies=lambda options: _version_of(options) != PLAIN),
     )
     period_s = PERIOD_S
     work_folders = (DUE, PURGE)
@@ -207,7 +205,7 @@ async def delete_latest(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete the current version, if there is one."""
     secret = await load_for_update(ctx, view)
     if secret is not None and (live := _live_versions(ctx, secret, [secret.current])):
-        store(ctx, view, secret, _with_deleted(ctx, secret, live))
+        await store(ctx, view, secret, _with_deleted(ctx, secret, live))
     return _EMPTY_RESPONSE
 
 
@@ -216,7 +214,7 @@ async def delete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     numbers = ctx.data["versions"]
     secret = await load_for_update(ctx, view)
     if secret is not None and ((live := _live_versions(ctx, secret, numbers)) or ctx.vault_mode):
-        store(ctx, view, secret, _with_deleted(ctx, secret, live))
+        await store(ctx, view, secret, _with_deleted(ctx, secret, live))
     return _EMPTY_RESPONSE
 
 
@@ -235,7 +233,7 @@ async def undelete_versions(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is not None:
         changed = secret.with_undeleted(numbers, ctx.now, await read_settings(view, vault_mode=ctx.vault_mode))
         if changed is not secret or ctx.vault_mode:
-            store(ctx, view, secret, attributed(ctx, without_deletions(changed, numbers), "undelete"))
+            await store(ctx, view, secret, attributed(ctx, without_deletions(changed, numbers), "undelete"))
     return _EMPTY_RESPONSE
 
 
@@ -246,7 +244,7 @@ async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
     if secret is not None:
         await check_unprotected(view)
         changed, destroyed = secret.with_destroyed(numbers)
-        store(ctx, view, secret, changed)
+        await store(ctx, view, secret, changed)
         drop(view, secret, destroyed)
         pruned = [number for number in numbers if 0 < number < secret.newest and number not in secret.versions]
         written = [secret.versions[number].created for number in destroyed]

@@ -126,7 +126,7 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
         await prune(view, ctx.fields["path"], earlier, dropped, mount, ctx.now)
     if ctx.data["stages"] is not None:
         secret = _with_stages(secret, ctx.data["stages"])
-    store(ctx, view, before, _with_authors(ctx, secret))
+    await store(ctx, view, before, _with_authors(ctx, secret))
     warnings = () if ctx.data["key"] is None else warn_of_other_keys(secret)
     return Response(data=version_metadata(secret, secret.current), warnings=warnings)
 

@@ -72,7 +72,7 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         secret = secret.with_settings(**changes)
         if "key" in changes:
             secret, warnings = await reencrypt_staged(ctx, view, secret)
-        store(ctx, view, before, secret)
+        await store(ctx, view, before, secret)
     if ctx.data["details"]:
         return Response(data=details_in_list(secret), warnings=warnings)
     return _settings_response(ctx, warnings)
@@ -92,7 +92,7 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
             changed, warnings = await reencrypt_staged(ctx, view, changed)
         elif "key" in changes:
             warnings = warn_of_other_keys(changed)
-        store(ctx, view, secret, changed)
+        await store(ctx, view, secret, changed)
     return _settings_response(ctx, warnings)
 
 

@@ -5,6 +5,7 @@ versions/<id>/<number>   the data of one version, in a `Form`
 accessed/<id>            the date on which the secret's value was last read
 policy/<id>              the secret's resource policy, if it has one
 purge/<hour>/<id>        the path of a deleted, recoverable secret; <hour> is its purge time in hours since 1970
+ends/<path>, ends-state  in a large mount, the index of the secrets with a deadline (`deadlines.py`)
 retained/erased/<hash>   which values were destroyed or purged (`restore/erasures.py`)
 config                   the mount's configuration (`secret.MountSettings`), once it has been written
 
@@ -26,6 +27,7 @@ from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageVie
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.contents import Content, Form
+from holdfast.engines.kv.deadlines import index_deadline
 from holdfast.engines.kv.resource_policy import check_policy
 from holdfast.engines.kv.responses import version_metadata
 from holdfast.engines.kv.restore.erasures import record_erasure
@@ -47,12 +49,18 @@ DISABLED = {"kind": "version_disabled"}
 """The error details by which gateways recognize a read of a disabled version of a secret."""
 
 
-def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: Secret) -> None:
+async def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: Secret) -> None:
     """Store a secret's metadata if it has changed."""
     if after is not before:
         if after.updated != ctx.now:
             after = msgspec.structs.replace(after, changed=ctx.now)
-        view.put(metadata_key(ctx), after.encode())
+        await put_metadata(view, ctx.fields["path"], before, after)
+
+
+async def put_metadata(view: StorageView, path: str, before: Secret | None, after: Secret) -> None:
+    """Replace a secret's metadata, and update the index of deadlines."""
+    view.put(f"meta/{path}", after.encode())
+    await index_deadline(view, path, before, after)
 
 
 def drop(view: StorageView, secret: Secret, numbers: Iterable[int]) -> None:
@@ -106,7 +114,7 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
     if record is not None and is_unversioned(record):
         plain = decode_unversioned(record)
         secret = _first_version(plain, ctx.random_bytes(SECRET_ID_BYTES).hex())
-        store(ctx, view, None, secret)
+        await store(ctx, view, None, secret)
         view.put(version_data_key(secret, 1), plain.data)
         return secret
     existing = decode_secret(record)
@@ -128,6 +136,7 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
 async def remove(view: StorageView, path: str, secret: Secret, now: datetime) -> None:
     """Permanently remove a secret and all its records."""
     view.delete(f"meta/{path}")
+    await index_deadline(view, path, secret, None)
     await record_erasure(view, path, secret.last_written, now)
     if not secret.id:  # an unversioned secret has no other records
         return

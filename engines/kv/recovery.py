@@ -81,7 +81,7 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
     if secret.deleted is None:
         purged = ctx.now + timedelta(seconds=window_s)
         deleted = attributed(ctx, secret.with_deletion(ctx.now, purged), "delete")
-        store(ctx, view, secret, deleted)
+        await store(ctx, view, secret, deleted)
         view.put(purge_index_key(deleted, purged), ctx.fields["path"].encode())
         secret = deleted
     return Response(data=details_in_list(secret))
@@ -95,7 +95,7 @@ async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
     if secret.purged is not None:
         view.delete(purge_index_key(secret, secret.purged))
         recovered = attributed(ctx, secret.with_deletion(None, None), "recover")
-        store(ctx, view, secret, recovered)
+        await store(ctx, view, secret, recovered)
         secret = recovered
     return Response(data=details_in_list(secret))
 

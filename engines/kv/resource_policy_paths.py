@@ -67,7 +67,7 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
             details=MALFORMED_POLICY,
         )
     view.put(f"policy/{secret.id}", text.encode())
-    store(ctx, view, secret, secret.with_guard(guarded=True))
+    await store(ctx, view, secret, secret.with_guard(guarded=True))
     return Response()
 
 
@@ -87,7 +87,7 @@ async def delete_policy(ctx: HandlerContext, view: StorageView) -> Response:
         raise not_found()
     if secret.guarded:
         view.delete(f"policy/{secret.id}")
-        store(ctx, view, secret, secret.with_guard(guarded=False))
+        await store(ctx, view, secret, secret.with_guard(guarded=False))
     return Response()
 
 

@@ -31,7 +31,7 @@ from holdfast.engines.kv.attribution import ACTOR, Actor, imported_actors, with_
 from holdfast.engines.kv.digests import read_digests
 from holdfast.engines.kv.fields import SETTINGS, Timestamp, settings
 from holdfast.engines.kv.importing import SECRETS_MAX, VERSION_FIELDS, VERSION_NUMBER_MAX
-from holdfast.engines.kv.records import decode_secret, new_secret, version_data_key
+from holdfast.engines.kv.records import decode_secret, new_secret, put_metadata, version_data_key
 from holdfast.engines.kv.secret import MAX_VERSIONS_LIMIT
 from holdfast.engines.kv.unversioned import encode_unversioned
 from holdfast.engines.kv.versions import Version
@@ -60,8 +60,8 @@ _UNVERSIONED: Mapping[str, Field] = {"path": _PATH, "data": Object("The secret."
 async def _import_versioned(ctx: HandlerContext, view: StorageView) -> Response:
     """Store secrets. Versions are merged with those already stored, so a long history can span several requests."""
     async for entry in _entries(ctx):
-        key = f"meta/{entry['path']}"
-        secret = decode_secret(await view.get(key)) or new_secret(ctx, entry["created_time"])
+        before = decode_secret(await view.get(f"meta/{entry['path']}"))
+        secret = before or new_secret(ctx, entry["created_time"])
         if not secret.id:
             raise InvalidArgument("an unversioned secret exists at the path of an imported secret", field="secrets")
         versions = dict(secret.versions)
@@ -87,7 +87,7 @@ async def _import_versioned(ctx: HandlerContext, view: StorageView) -> Response:
         if last := entry["last_updated_by"]:
             created, deleted = (imported_actors(entry["versions"], name) for name in ("created_by", "deleted_by"))
             secret = with_actors(secret, Actor(**last), created, deleted)
-        view.put(key, secret.encode())
+        await put_metadata(view, entry["path"], before, secret)
     return Response()
 
 

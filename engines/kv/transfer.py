@@ -41,6 +41,7 @@ from holdfast.engines.kv.records import (
     DELETED,
     SECRET_ID_BYTES,
     not_found,
+    put_metadata,
     read_content,
     read_settings,
     remove,
@@ -337,7 +338,7 @@ class _Transfer:
             new.put(f"meta/{destination}", await _required(old, f"meta/{source}"))
             return transferred
         transferred = replace(transferred, id=self._ctx.random_bytes(SECRET_ID_BYTES).hex(), arrived=self._ctx.now)
-        new.put(f"meta/{destination}", transferred.encode())
+        await put_metadata(new, destination, None, transferred)
         if secret.guarded:
             new.put(f"policy/{transferred.id}", await _required(old, f"policy/{secret.id}"))
         for number in secret.stored_versions():
@@ -351,7 +352,7 @@ class _Transfer:
         old, new = self._source.view, self._destination.view
         if rotation is not None:
             delete_rotation(old, secret.id, rotation)
-            old.put(f"meta/{source}", replace(secret, rotates=False).encode())
+            await put_metadata(old, source, secret, replace(secret, rotates=False))
         moved = await self._write(source, destination, secret, transferred)
         await copy_access_date(old, secret, new, moved)
         if rotation is not None:

@@ -20,6 +20,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Field, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.node_actions import ActionContext, Guard, Run
 from holdfast.core.plugin.times import rfc3339
+from holdfast.engines.kv.attention import index_repaired
 from holdfast.engines.kv.restore.snapshots import Snapshots, reading_snapshot
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.server.replication.node_replication import NodeReplication
@@ -123,6 +124,7 @@ class InconsistencyPaths:
         async def replace(txn: Transaction) -> None:
             await _check_unchanged(txn, found)
             repairs.replace(txn, path, content)
+            await index_repaired(txn.view, path)
 
         copy_id = await self._commit(save)
         await self._commit(replace)
@@ -133,6 +135,7 @@ class InconsistencyPaths:
         async def undo(txn: Transaction) -> str:
             path = await repairs.undo(txn, _id(ctx))
             self._check_owned(path)
+            await index_repaired(txn.view, path)
             return path
 
         self.event("record_repair_undone", path=await self._commit(undo), copy=_id(ctx))

@@ -28,7 +28,7 @@ from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, Thr
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import ROTATION, with_actors
 from holdfast.engines.kv.contents import VALUE, Content, Form
-from holdfast.engines.kv.records import decode_secret, prune, read_settings, version_data_key
+from holdfast.engines.kv.records import decode_secret, prune, put_metadata, read_settings, version_data_key
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
 from holdfast.engines.kv.rotation.databases import QUOTING, Databases, next_username, set_password
 from holdfast.engines.kv.rotation.random_password import RULES, generate_password
@@ -154,7 +154,7 @@ class _RotationStep:
             return msgspec.structs.replace(rotation, due=due, tries=0, problem="")
         version_id = self._context.random_bytes(16).hex()
         after = msgspec.structs.replace(rotation, **start_fields(secret, version_id, self._now))
-        self._store(secret.with_promise(version_id))
+        await self._store(secret, secret.with_promise(version_id))
         return after
 
     def _at(self, step: int) -> Rotation:
@@ -196,7 +196,7 @@ class _RotationStep:
             value = await transit_encrypt(self._subrequest, secret.key, value)
             now, mount = self._context.now, await read_settings(self._view)
             changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=self._rotation.version_id)
-            self._store(with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
+            await self._store(secret, with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
             self._view.put(version_data_key(secret, changed.newest), value)
             await prune(self._view, self._rotation.path, secret, dropped, mount, now)
             self._context.audit(effects.WRITE, {"path": self._rotation.path})
@@ -233,7 +233,7 @@ class _RotationStep:
         changed = secret if number == current_number else secret.with_label(CURRENT, number, current_number)
         if changed.labels().get(PENDING) == number:
             changed = changed.with_label(PENDING, None, number)
-        self._store(changed)
+        await self._store(secret, changed)
         self._context.audit(effects.MOVE_STAGE, {"path": self._rotation.path})
         return self._done()
 
@@ -276,8 +276,8 @@ class _RotationStep:
             " without starting another rotation"
         )
 
-    def _store(self, secret: Secret) -> None:
-        self._view.put(f"meta/{self._rotation.path}", secret.encode())
+    async def _store(self, before: Secret, after: Secret) -> None:
+        await put_metadata(self._view, self._rotation.path, before, after)
 
 
 def _call_http_rotator(rotator: Rotator, event: dict[str, str], until: Deadline) -> None:

@@ -162,10 +162,10 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
         if before is not None and before.version_id == version_id:
             return _to_response(after, now)  # a retried request
         after = msgspec.structs.replace(after, **start_fields(secret, version_id, now))
-        store(ctx, view, secret, secret.with_promise(version_id))
+        await store(ctx, view, secret, secret.with_promise(version_id))
     elif not after.version_id:
         after = msgspec.structs.replace(after, due=after.next(now), tries=0, problem="")
-        store(ctx, view, secret, secret.with_promise(secret.promised))
+        await store(ctx, view, secret, secret.with_promise(secret.promised))
     save_rotation(view, secret.id, before, after)
     return _to_response(after, now)
 
@@ -237,7 +237,7 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
         return Response()
     stopped = msgspec.structs.replace(before, enabled=False, version_id="", due=0, tries=0, problem="")
     save_rotation(view, secret.id, before, stopped)
-    store(ctx, view, secret, secret.with_promise(""))
+    await store(ctx, view, secret, secret.with_promise(""))
     return Response(data={"version_id": before.version_id})
 
 

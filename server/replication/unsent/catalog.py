@@ -18,6 +18,7 @@ from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PAT
 from holdfast.core.plugin.names import paced
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
+from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.server.replication.unsent import credentials, revocations, tables
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
@@ -82,7 +83,7 @@ class Catalog:
             self._retained.entries[f"{area}/{path}" if path else area].ciphertext is not None
             for (area, _, name), paths in self._areas.items()
             for path in paths
-            if not (self._is_kv(name) and path.startswith((META, "versions/")))
+            if not (self._is_kv(name) and (path.startswith((META, "versions/")) or DEADLINES.owns(path)))
         )
 
     async def changes(self, txn: Transaction) -> list[Change]:

@@ -18,6 +18,7 @@ from holdfast.core.plugin import StorageView
 from holdfast.engines.kv import records
 from holdfast.engines.kv.attribution import with_actors_from
 from holdfast.engines.kv.contents import Content, Form
+from holdfast.engines.kv.deadlines import DEADLINES, index_deadline
 from holdfast.engines.kv.restore.erasures import copy_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
@@ -118,6 +119,8 @@ class RetainedSecret:
                 return None
         if ours is not None:
             await copy_erasure(lambda path: self.retained.value(self.mount + path), planned, self.name)
+            after = records.decode_secret(await planned.get(META + self.name))
+            await index_deadline(planned, self.name, present, after)
         plan.writes = {self.mount + path: value for path, value in plan.writes.items()}
         return plan
 
@@ -216,7 +219,7 @@ def belongs_to_a_secret(path: str, owners: set[str], *, deleted: bool) -> bool:
     folder, _, rest = path.partition("/")
     if folder in ("policy", "rotation"):  # these can also change without the metadata
         return deleted or rest in owners
-    return folder in ("meta", "versions", "accessed", records.PURGE, RETAINED)
+    return folder in ("meta", "versions", "accessed", records.PURGE, RETAINED) or DEADLINES.owns(path)
 
 
 def _modified(secret: Secret) -> datetime:

@@ -241,3 +241,16 @@ def test_unreadable_record_of_a_member_is_reported():
         assert (await report_of(site, trusting))["record"] == path
 
     run_sites(test, 1)
+
+
+def test_repair_updates_the_deadline_index(monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("holdfast.core.attention.index_builder.RECORDS_MIN", 1)
+
+    async def test(site: Site):
+        await site.put("indexed")
+        await asyncio.sleep(5)
+        copy = (await site.write(f"{PATH}/delete/{(await damaged_secret(site))['id']}"))["copy"]
+        await site.write(f"{PATH}/undo/{copy}")
+        assert [item["reason"] for item in (await read(site, "sys/attention"))["items"]] == ["unchecked"]
+
+    run_sites(test, 1)

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from support.core_node import CoreNode, run_due_work
+from support.node.attention import build_indexes, index_builder, indexed_names
 
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
@@ -548,3 +549,18 @@ async def test_the_tombstone_of_a_disabled_mount_is_not_a_change_of_its_own() ->
     await sites.promote()
     await sites.london.ask("delete", "sys/mounts/db")
     assert list(await sites.listed()) == ["sys/mounts/db"]
+
+
+async def test_reapplied_secrets_update_the_primarys_own_deadline_index(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.core.attention.index_builder.RECORDS_MIN", 1)
+    sites = await Failover.start()
+    expired = {"data": {"a": "1"}, "expires": "2020-01-01T00:00:00Z"}
+    await sites.london.ask("update", "secret/data/renewed", expired)
+    await sites.promote()
+    for node in (sites.london, sites.paris):
+        await build_indexes(index_builder(node))
+    await sites.london.ask("update", "secret/data/new", expired)
+    await put(sites.london, "secret/renewed", "2")
+    assert (await sites.listed()).keys() == {"secret/new", "secret/renewed"}
+    await sites.unsent.apply()
+    assert await indexed_names(sites.paris) == ["new"]
