@@ -56,13 +56,16 @@ class Inputs(Redacted, frozen=True, kw_only=True):
     """For a batch token, the keyring that decrypted it."""
 
     def have_expired(self) -> bool:
-        """Return whether an input has changed that no applied write announces: the time, or the loaded keyring."""
+        """Return whether an input has changed that is not a record: the time, the loaded keyring, or whether a
+        secondary serves requests."""
         runtime = self.intake.runtime
         if self.expires_s <= runtime.wall_clock():
             return True
         if self.windows and not all(window.holds(runtime.now()) for window in self.windows):
             return True
         try:
+            if (check_serving := self.intake.role().check_serving) is not None:
+                check_serving()
             return self.keyring is not None and self.keyring != self.intake.gate().fence
         except HoldfastError:
             return True  # the next authorization reports it
