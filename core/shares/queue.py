@@ -142,13 +142,17 @@ class FairQueue(Generic[T]):
         self.remove(item)
         return item
 
-    def evict(self) -> T:
-        """Remove and return the newest item of the tenant that has the most waiting."""
+    def next_to_evict(self) -> T:
+        """Return the newest item of the tenant that has the most waiting."""
         group = self._root
         while group.backlogged:
             group = max(reversed(group.backlogged), key=_WAITING)
-        group.rejected += 1
-        item = next(reversed(group.items))
+        return next(reversed(group.items))
+
+    def evict(self) -> T:
+        """Remove and return `next_to_evict`."""
+        item = self.next_to_evict()
+        self._groups(self._tenants[item])[-1].rejected += 1
         self.remove(item)
         return item
 

@@ -10,6 +10,7 @@ import msgspec
 
 from holdfast.core.request import Operation, Request
 from holdfast.core.shares.budget import current_account
+from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.core.watch.inputs import Inputs
 from holdfast.core.watch.messages import Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access
@@ -73,13 +74,14 @@ class Watch:
         """Whether the watch has ended."""
         return self._error is not None
 
-    async def reserve_memory(self) -> None:
-        """Count the watch in the byte budget until its call ends. Raises Overloaded."""
+    async def reserve_memory(self) -> Tenant:
+        """Count the watch in the byte budget until its call ends, and return its tenant. Raises Overloaded."""
         if self._account is None:
-            return
+            return NODE
         self._account.request = self.requests[0]
-        await self._account.find_tenant()
+        tenant = await self._account.find_tenant()
         self._account.hold_now("watch", _WATCH_BYTES + sum(map(_estimate_bytes, self.requests)))
+        return tenant
 
     def _extend_queue(self) -> bool:
         """Return whether another message may wait."""

@@ -42,6 +42,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.request import Consistency, Request
 from holdfast.core.shares.limit import Limit
+from holdfast.core.shares.queue import FairQueue
 from holdfast.core.watch.index import WatchIndex, WatchTarget
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
 from holdfast.core.watch.subject import Access, Change, Subject, Visibility
@@ -64,6 +65,9 @@ NOTIFIED_PER_ITERATION = 50
 
 PULSE_S = 0.5
 """The interval between checks for due heartbeats and expired inputs, in seconds."""
+
+_EXCESS_MAX = 64
+"""The number of watches above the limit: newcomers that are being authorized, and displaced ones that are closing."""
 
 _BARRIER_S = 5.0
 _PENDING_MAX = 10_000
@@ -109,7 +113,8 @@ class Watches:
 
     access: `Core.access`.
     barrier: returns the open barrier; raises Sealed.
-    watches_max: the maximum number of concurrent watches.
+    watches_max: the maximum number of concurrent watches. At the limit, an authorized newcomer displaces the newest
+        watch of the tenant that has the most.
     position_at: converts a storage revision to the stream position that clients see. Positions whose bits above
         REVISION_BITS differ belong to different histories and cannot be compared.
     """
@@ -133,7 +138,8 @@ class Watches:
         self._watches_max = watches_max
         self._index = WatchIndex()
         self._watches: dict[Watch, None] = {}
-        self.limit = Limit("watches", watches_max, lambda: len(self._watches))
+        self._shares = FairQueue[Watch]()
+        self.limit = Limit("watches", watches_max, lambda: len(self._shares))
         self._pending: deque[_Applied | _Current] = deque()
         self._has_pending = asyncio.Event()
         self._to_reauthorize: OrderedDict[Watch, set[int]] = OrderedDict()
@@ -194,21 +200,31 @@ class Watches:
         """
         if not self._tasks:
             raise _stopping()
-        if len(self._watches) >= self._watches_max:
-            self.limit.note_reached()
-            raise Overloaded(f"this node has reached its limit of {self._watches_max} watches: use another node")
+        if len(self._watches) >= self._watches_max + _EXCESS_MAX:
+            raise self._report_limit()
         # One read barrier covers all the authorizations, so they can use the local state.
         requests = [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests]
         watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s, screen=self._screen)
         self._watches[watch] = None
         try:
-            await watch.reserve_memory()
+            self._shares.push(await watch.reserve_memory(), watch)
+            needs_room = len(self._shares) > self._watches_max
+            if needs_room and self._shares.next_to_evict() is watch:
+                raise self._report_limit()
             await self._begin(watch, since)
+            if needs_room and len(self._shares) > self._watches_max:
+                self._shares.evict().end(self._report_limit())
             yield watch
         finally:
             del self._watches[watch]
+            if watch in self._shares:
+                self._shares.remove(watch)
             self._to_reauthorize.pop(watch, None)
             self._index.remove(watch)
+
+    def _report_limit(self) -> Overloaded:
+        self.limit.note_reached()
+        return Overloaded(f"this node has reached its limit of {self._watches_max} watches: use another node")
 
     async def _begin(self, watch: Watch, since: int) -> None:
         asked_s = self._runtime.monotonic()

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from support.core_node import CoreNode, RecordingAuditDevice
@@ -13,11 +14,14 @@ from support.core_node import CoreNode, RecordingAuditDevice
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.request import Operation, Request
 from holdfast.core.watch import Access, Changed, Established, Heartbeat, Message, Resynchronize, Watch, Watches
 from holdfast.core.watch.watch import WAITING_MAX
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.engines.kv.watch_events import WatchedSecrets
+from holdfast.gateways.common.accounts import CallAccount, new_budget
+from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import (
     FailedPrecondition,
     HoldfastError,
@@ -386,3 +390,42 @@ async def test_watches_are_bounded() -> None:
         with pytest.raises(Overloaded):
             async with rig.watch("a"):
                 pytest.fail("it stands")
+
+
+async def test_a_watch_ends_when_a_secondary_stops_serving_without_a_change_of_role() -> None:
+    async with running() as rig:
+        check_serving = Mock()
+        rig.node.set_role(ClusterRole(check_serving=check_serving))
+        async with rig.watch("a") as watch:
+            await stands(watch)
+            check_serving.side_effect = Unavailable("this secondary is receiving a copy")
+            watch.put(Heartbeat(0, 0))
+            with pytest.raises(Unavailable, match="receiving a copy"):
+                await told(watch)
+
+
+async def test_at_the_limit_an_authorized_watch_displaces_one_of_the_heaviest_client() -> None:
+    async with running(watches_max=4) as rig, AsyncExitStack() as stack:
+        budget = new_budget(Usage.private())
+        budget.find_tenant = rig.node.core.inspector.tenant
+
+        async def start(token: str, path: str = "a") -> Watch:
+            stack.enter_context(CallAccount(budget, {}))
+            return await stack.enter_async_context(rig.watch(path, token=token))
+
+        quiet = await rig.token('path "secret/data/a" { capabilities = ["read"] }')
+        heavy = [await start(rig.node.token) for _ in range(4)]
+        with pytest.raises(Unauthenticated):
+            await start("invalid")
+        with pytest.raises(PermissionDenied):
+            await start(quiet, "denied")
+        assert not any(watch.ended for watch in heavy)
+        for _ in range(2):
+            await stands(await start(quiet))
+        for token in (quiet, rig.node.token):
+            with pytest.raises(Overloaded):
+                await start(token)
+        assert [watch.ended for watch in heavy] == [False, False, True, True]
+        assert isinstance(await ends(heavy[-1]), Overloaded)
+        await stack.aclose()
+        assert not rig.watches.limit.in_use()
