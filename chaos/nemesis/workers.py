@@ -17,7 +17,11 @@ READY_S = 60.0
 
 REMOTE_BATCHES_MIN = 30
 
+FAR_MS = 20
+"""The round-trip time from which a follower forwards its writes."""
+
 _APPLIED_BATCHES = 'holdfast_batch_submissions_total{outcome="APPLIED"}'
+_FORWARDS = 'holdfast_forwards_total{outcome="OK"}'
 
 
 @fault("kill -9 a worker of {target}")
@@ -72,16 +76,20 @@ def _wait_for_workers(world: World, nodes: Sequence[Node]) -> None:
 def wait_for_remote_batches(world: World) -> dict[str, float]:
     """Wait until the leader has applied more batches that followers or their workers evaluated. Raises FaultError.
 
-    Without this step, a scenario would also pass if every write were forwarded.
+    Without this step, a scenario would also pass if every write were forwarded. Far followers forward by design, so
+    with distance their forwarded requests count too.
     """
 
-    def count() -> float:
-        return sum(scrape(world, node).get(_APPLIED_BATCHES, 0) for node in world.cluster.nodes.values())
+    def count(*names: str) -> float:
+        scraped = [scrape(world, node) for node in world.cluster.nodes.values()]
+        return sum(metrics.get(name, 0) for metrics in scraped for name in names)
 
-    before = count()
-    if not world.until(lambda: count() >= before + REMOTE_BATCHES_MIN, READY_S, every_s=0.5):
+    has_distance = any(2 * link.delay_ms >= FAR_MS for link in world.links.state().quality.values())
+    counted = (_APPLIED_BATCHES, _FORWARDS) if has_distance else (_APPLIED_BATCHES,)
+    before = count(*counted)
+    if not world.until(lambda: count(*counted) >= before + REMOTE_BATCHES_MIN, READY_S, every_s=0.5):
         raise FaultError(f"followers evaluated fewer than {REMOTE_BATCHES_MIN} writes in {READY_S:.0f} s")
-    return {"remote_batches": count()}
+    return {"remote_batches": count(_APPLIED_BATCHES)}
 
 
 def _workers_serve(world: World, node: Node) -> bool:
