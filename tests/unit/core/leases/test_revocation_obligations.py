@@ -8,7 +8,7 @@ from support.core_node import CoreNode
 from support.node.leases import count_lease_records, issue_lease, lease_node
 
 from holdfast.core.imports.state import STATE_PATH, Phase, import_state
-from holdfast.core.leases import irrevocable, prefixes, unmounting
+from holdfast.core.leases import irrevocable, prefixes, store, unmounting
 from holdfast.core.leases.times import TRIES_MAX
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
@@ -202,6 +202,8 @@ async def test_leader_finishes_an_interrupted_revocation(operation: str, path: s
     with pytest.raises((Sealed, OutcomeUnknown)):
         await node.ask(operation, path, data)
     assert engine.attempts == 1, "the leader must not compete with the request"
+    entry = await store.load(Transaction(node.consensus, node.barrier).view(store.LEASES_PREFIX), lease)
+    assert entry.explicit is True, "it must not wait behind expired leases"
     with pytest.raises(FailedPrecondition, match="being revoked"):
         await node.ask("update", "sys/leases/renew", {"lease_id": lease})
     await run_leader(node, 30)
