@@ -19,6 +19,7 @@ from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.revoked_prefixes import RevokedPrefixes
 from holdfast.server.replication.unsent.change import CHANGED_AT_PRIMARY, Plan
 from holdfast.server.replication.unsent.retained import Retained
+from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 
@@ -96,6 +97,8 @@ async def plan_lease(retained: Retained, lease_id: str, txn: Transaction) -> Pla
     """
     record = retained.value(f"{leases.LEASES_PREFIX}/entry/{lease_id}")
     ours = None if record is None else lease_entries.decode(record)
+    if ours is not None and not compatibility.separates_revocation_queues(await txn.feature_level()):
+        ours = replace(ours, explicit=UNSET)  # the former primary may have had a higher level
     present = await leases.load(txn.view(leases.LEASES_PREFIX), lease_id)
     held = lease_entries.LeaseState.HELD
     if ours == present or (ours is not None and present is not None and present.state is not held):

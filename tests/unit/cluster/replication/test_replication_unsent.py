@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from support.core_node import CoreNode, run_due_work
+from support.feature_levels import set_level
 from support.node.attention import build_indexes, index_builder, indexed_names
 
 from holdfast.cluster.raft.consensus import Applied
@@ -17,7 +18,7 @@ from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.leases.ended_tokens import EndedTokens
-from holdfast.core.leases.entries import LeaseEntry
+from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.tokens.store import Cleanup
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.restore.erasures import may_be_erased
@@ -27,6 +28,7 @@ from holdfast.proto.errors import NotFound, Unauthenticated
 from holdfast.server.replication.gaps import find_gaps
 from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.storage.batch import Batch, Put
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
@@ -287,41 +289,55 @@ async def test_a_filtered_mount_that_was_disabled_at_the_new_primary_can_be_rest
     assert await get(paris, "secret/card") == "1"
 
 
-async def test_leases_are_reapplied_with_their_indexes() -> None:
-    sites = await Failover.start()
-    london, now = sites.london, sites.london.runtime.now()
-    revoked, issued = (
-        LeaseEntry(
-            id=f"db/creds/app/{name}",
-            issued=now,
-            ttl_s=60,
-            first_ttl_s=60,
-            max_ttl_s=60,
-            due=now,
-            mount="uuid",
-            mount_type="database",
-            mount_path="db/",
-            mount_view="shared/mount/uuid",
-            tokens="local/token",
-        )
-        for name in ("revoked", "issued")
+def lease_at(node: CoreNode, name: str) -> LeaseEntry:
+    now = node.runtime.now()
+    return LeaseEntry(
+        id=f"db/creds/app/{name}",
+        issued=now,
+        ttl_s=60,
+        first_ttl_s=60,
+        max_ttl_s=60,
+        due=now,
+        mount="uuid",
+        mount_type="database",
+        mount_path="db/",
+        mount_view="shared/mount/uuid",
+        tokens="local/token",
     )
 
-    async def change(operation: Any, lease: LeaseEntry) -> None:
-        txn = Transaction(london.consensus, london.barrier)
-        operation(txn.view(leases.LEASES_PREFIX), lease)
-        await london.consensus.propose(txn.batch(), timeout_s=1)
 
-    await change(leases.add, revoked)
+async def change_lease(node: CoreNode, operation: Any, lease: LeaseEntry) -> None:
+    txn = Transaction(node.consensus, node.barrier)
+    operation(txn.view(leases.LEASES_PREFIX), lease)
+    await node.consensus.propose(txn.batch(), timeout_s=1)
+
+
+async def test_leases_are_reapplied_with_their_indexes() -> None:
+    sites = await Failover.start()
+    london = sites.london
+    revoked, issued = lease_at(london, "revoked"), lease_at(london, "issued")
+    await change_lease(london, leases.add, revoked)
     await sites.promote()
-    await change(leases.remove, revoked)
-    await change(leases.add, issued)
+    await change_lease(london, leases.remove, revoked)
+    await change_lease(london, leases.add, issued)
     assert await sites.listed() == {
         "sys/leases/db/creds/app/issued": "write pending",
         "sys/leases/db/creds/app/revoked": "revoke pending",
     }
     await sites.unsent.apply()
     assert sites.paris.consensus.records.keys() == london.consensus.records.keys()
+
+
+@pytest.mark.parametrize(("level", "queue"), [(FeatureLevel.V0_5, "uuid/"), (FeatureLevel.V0_6, "uuid-explicit/")])
+async def test_revoked_lease_is_reapplied_to_a_queue_of_the_primarys_level(level: FeatureLevel, queue: str) -> None:
+    sites = await Failover.start()
+    await sites.promote()
+    await set_level(sites.paris, level)
+    lease = replace(lease_at(sites.london, "revoked"), state=LeaseState.REVOKING, explicit=True)
+    await change_lease(sites.london, leases.add, lease)
+    await sites.unsent.apply()
+    txn = Transaction(sites.paris.consensus, sites.paris.barrier)
+    assert await txn.list(f"{leases.LEASES_PREFIX}/revoke") == [queue]
 
 
 async def test_the_list_is_paginated_and_the_skipped_changes_are_limited(monkeypatch: pytest.MonkeyPatch) -> None:
