@@ -143,7 +143,9 @@ def sealed_spans(entries: Sequence[Entry]) -> dict[str, list[tuple[int, int]]]:
             continue
         if entry.value.get("sealed") is True:
             if entry.node in since:
-                spans.setdefault(entry.node, []).append((since[entry.node], entry.time_ns))
+                # The node may have been unsealed between its response and the record of it.
+                asked_ns = entry.details.get("asked_ns", entry.time_ns)
+                spans.setdefault(entry.node, []).append((since[entry.node], asked_ns))
             since[entry.node] = entry.time_ns
         else:
             since.pop(entry.node, None)

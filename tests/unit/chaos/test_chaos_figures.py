@@ -9,6 +9,7 @@ from holdfast.chaos import catalogue, report
 from holdfast.chaos.checkers.contract import Evidence
 from holdfast.chaos.checkers.final_state import Recovers
 from holdfast.chaos.checkers.measures import ALWAYS, TIME_TO_SEAL, TIME_TO_SERVE
+from holdfast.chaos.checkers.simple import NothingSealed
 from holdfast.chaos.history import ACTION, MONITOR, NEMESIS, RUNNER, Entry
 
 NOTHING = Evidence(Path(), {})
@@ -103,3 +104,13 @@ def test_restarted_node_has_not_sealed_itself() -> None:
     story.add(2, NEMESIS, "started", node="a")
     story.add(3, MONITOR, "state", {"sealed": True}, node="a")
     assert TIME_TO_SEAL.of(story) is None
+
+
+@pytest.mark.parametrize(("asked_s", "holds"), [(2, True), (5, False)])
+def test_slow_report_proves_a_seal_only_until_it_was_requested(asked_s: int, holds: bool) -> None:
+    story = Story()
+    story.add(1, MONITOR, "state", {"sealed": True}, node="a")
+    story.add(3, "client", "read", type="invoke", node="a")
+    story.add(4, "client", "read", type="ok", node="a", op=1)
+    story.add(6, MONITOR, "state", {"sealed": True}, node="a", details={"asked_ns": asked_s * 10**9})
+    assert NothingSealed().check(story, NOTHING).ok is holds
