@@ -161,10 +161,11 @@ def _parse_server(url: str) -> ProxyServer:
 
 
 def _with_defaults(url: str) -> str:
-    """Add the scheme and the port that a proxy variable may omit."""
+    """Add the scheme and the port that a proxy variable may omit, and drop a path."""
     if not url:
         return ""
-    url = (url if "://" in url else f"http://{url}").removesuffix("/")
+    scheme, _, rest = (url if "://" in url else f"http://{url}").partition("://")
+    url = f"{scheme.lower()}://{re.sub(r'/[^@]*$', '', rest)}"
     return url if re.search(r":\d+$", url) else f"{url}:80"
 
 

@@ -58,3 +58,12 @@ def test_upgrade_check_names_a_variable_without_its_value(name: str) -> None:
     (finding,) = client_variables(mock.Mock(environment={name: PROXY, "HTTP_PROXY": ""}))
     assert name in finding
     assert "secret" not in finding
+
+
+@pytest.mark.parametrize("url", [PROXY.replace("http", "HTTP"), f"{PROXY}/path", f"{PROXY}//"])
+def test_letter_case_of_the_scheme_and_a_path_are_ignored(url: str) -> None:
+    assert find_route(URL, "", {"https_proxy": url}).server == find_route(URL, PROXY, {}).server
+
+
+def test_slash_in_a_password_does_not_make_the_user_a_host() -> None:
+    assert find_route(URL, "http://user:12/34@proxy.invalid:3128", {}).server is None
