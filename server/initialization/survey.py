@@ -13,7 +13,7 @@ from holdfast.proto.errors import HoldfastError, Unavailable
 from holdfast.server.config import NodeConfig
 from holdfast.server.initialization.obstacle import Obstacle
 from holdfast.server.join import automatic
-from holdfast.server.snapshots.targets import ANY_CLUSTER, FolderTarget, Target
+from holdfast.server.snapshots.targets import FolderTarget, Target
 from holdfast.storage.decoding import decode_message
 
 CALL = "initialize.survey"
@@ -104,4 +104,4 @@ class Survey:
         return msgspec.msgpack.encode(report)
 
     async def _has_backups(self) -> bool:
-        return self._target is not None and bool(await asyncio.to_thread(self._target.stored, ANY_CLUSTER))
+        return self._target is not None and await asyncio.to_thread(self._target.has_backups)

@@ -19,7 +19,7 @@ from holdfast.common.tls import describe_failure
 from holdfast.proto.errors import Unavailable
 from holdfast.server.config import ConfigError
 from holdfast.server.snapshots.snapshot_config import S3Settings
-from holdfast.server.snapshots.targets import READ_BYTES, Stored, newest_first, read_name
+from holdfast.server.snapshots.targets import BACKUP_SUFFIXES, READ_BYTES, Stored, newest_first, read_name
 
 PART_BYTES = 16 * 1024 * 1024
 ATTEMPTS = 4
@@ -82,14 +82,20 @@ class S3Target:
         return f"s3://{self._bucket}/{self._prefix}".removesuffix("/")
 
     def stored(self, cluster_id: str) -> list[Stored]:
+        return newest_first([read_name(name, size, cluster_id) for name, size in self._list_sizes().items()])
+
+    def has_backups(self) -> bool:
+        """Ignore longer prefixes, which may be the targets of other clusters."""
+        return any(name.endswith(BACKUP_SUFFIXES) and "/" not in name for name in self._list_sizes())
+
+    def _list_sizes(self) -> dict[str, int]:
 
         def listed() -> list[dict[str, Any]]:
             pages = self._client.get_paginator("list_objects_v2").paginate(Bucket=self._bucket, Prefix=self._prefix)
             return [entry for page in pages for entry in page.get("Contents", ())]
 
         entries = self._translated("list", listed)
-        names = ((str(entry["Key"]).removeprefix(self._prefix), int(entry["Size"])) for entry in entries)
-        return newest_first([read_name(name, size, cluster_id) for name, size in names])
+        return {str(entry["Key"]).removeprefix(self._prefix): int(entry["Size"]) for entry in entries}
 
     def check_writable(self) -> None:
         """Begin an upload and abort it. A test object would stay in a bucket with versions or Object Lock."""

@@ -25,8 +25,8 @@ from holdfast.storage.folder import sync_folder
 
 _NAME = re.compile(r"holdfast-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-([0-9]{1,20})(?:-([0-9a-f]{8}))?" + re.escape(SUFFIX))
 _TIME = "%Y%m%dT%H%M%SZ"
-ANY_CLUSTER = "*"
-"""In place of a cluster id, selects the snapshots of all clusters."""
+BACKUP_SUFFIXES = (SUFFIX, ".snap")
+"""The second is customary for snapshots that are saved with Vault's tools."""
 
 READ_BYTES = 1024 * 1024
 UNFINISHED_S = 24 * 3600.0
@@ -57,6 +57,10 @@ class Target(Protocol):
         """Return the cluster's snapshots, newest first."""
         ...
 
+    def has_backups(self) -> bool:
+        """Return whether it holds a snapshot of any cluster, scheduled or not."""
+        ...
+
     def check_writable(self) -> None:
         """Check that snapshots can be listed and stored, and leave nothing behind."""
         ...
@@ -84,7 +88,7 @@ def name_of(metadata: SnapshotMetadata, copy_id: str = "") -> str:
 def read_name(name: str, size: int, cluster_id: str) -> Stored | None:
     """Parse a file name. Return None if it is not a snapshot of this cluster."""
     match = _NAME.fullmatch(name)
-    if match is None or cluster_id[:8] not in (match[1], ANY_CLUSTER):
+    if match is None or match[1] != cluster_id[:8]:
         return None
     try:
         created = datetime.strptime(match[2], _TIME).replace(tzinfo=UTC)
@@ -137,6 +141,12 @@ class FolderTarget:
                 return []
             files = [file for file in self._folder.iterdir() if _NAME.fullmatch(file.name)]  # others come and go
             return newest_first([read_name(file.name, file.stat().st_size, cluster_id) for file in files])
+        except OSError as error:
+            raise self._failed(error) from error
+
+    def has_backups(self) -> bool:
+        try:
+            return self._folder.exists() and any(file.suffix in BACKUP_SUFFIXES for file in self._folder.iterdir())
         except OSError as error:
             raise self._failed(error) from error
 

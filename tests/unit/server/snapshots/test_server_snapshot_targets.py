@@ -90,6 +90,18 @@ def test_target_lists_and_deletes_snapshots_and_ignores_other_files(target: Targ
     assert len(target.stored("00000000-1")) == 1
 
 
+def test_target_recognizes_backups_with_any_name(target: Target, tmp_path: Path) -> None:
+    assert not target.has_backups()
+    file = tmp_path / "file"
+    file.touch()
+    target.store(file, "notes.txt", hashlib.sha256().digest())
+    for name in ("holdfast-00000000-20261124T120000Z-9.hfsnap", "before-upgrade.hfsnap", "raft.snap"):
+        assert not target.has_backups()
+        target.store(file, name, hashlib.sha256().digest())
+        assert target.has_backups()
+        target.remove(name)
+
+
 def test_snapshot_that_fails_read_back_is_deleted(target: Target, tmp_path: Path) -> None:
     file = tmp_path / "file"
     file.write_bytes(b"content")
