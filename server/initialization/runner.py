@@ -112,7 +112,7 @@ class RequestRunner:
         request_id = RequestId(progress.client, progress.sequence, age_ms=int(is_resumed))
         return Request(
             operation=evaluated.operation,
-            path=evaluated.path.lstrip("/"),
+            path=evaluated.path.strip("/"),
             namespace=evaluated.namespace,
             data=evaluated.data,
             token=progress.root_token if evaluated.token is None else evaluated.token,
