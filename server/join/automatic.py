@@ -25,6 +25,7 @@ from holdfast.proto.errors import (
     NoLeader,
     PermissionDenied,
     Unavailable,
+    Uninitialized,
 )
 from holdfast.server import peer_certificates
 from holdfast.server.config import NodeConfig, parse_address
@@ -239,7 +240,10 @@ class AutomaticJoin:
             except Fatal:
                 raise
             except HoldfastError as error:
-                reply = JoinReply(cluster_exists=True, problem=f"{self._config.node_id} responded: {error.message}")
+                problem = error.message
+                if isinstance(error, Uninitialized) and self._config.initialize is not None:
+                    problem = "the cluster has no keys yet"  # `operator init` would skip the declared requests
+                reply = JoinReply(cluster_exists=True, problem=f"{self._config.node_id} responded: {problem}")
         return msgspec.msgpack.encode(reply)
 
     async def _add(self, node_id: str, payload: bytes) -> None:
