@@ -132,21 +132,25 @@ class ActionRunner:
             await action.without_cluster()
         try:
             if action.on_leader and not self.intake.consensus.leads():
-                return await self._forward(request)
+                return await self._forward(request, declared)
             return await self._run_once(request, declared)
         except NotLeader as error:
             if request.forwarded_by:
                 raise
             raise NoLeader("a leader change is in progress: retry the request") from error
 
-    async def _forward(self, request: Request) -> Response:
+    async def _forward(self, request: Request, declared: DeclaredAction) -> Response:
         status = self.intake.consensus.status()
         if request.forwarded_by:
             raise NotLeader("this node is not the leader", details={"leader_id": status.leader_id})
         if not status.leader_id:
             raise NoLeader("no leader is currently known: retry the request") if status.peers else not_joined()
         forwarded = msgspec.structs.replace(request, forwarded_by=self.intake.node_id)
-        return await self.forwarder.forward_action(status.leader_id, forwarded)
+        halfway = asyncio.get_running_loop().time() + request.timeout_s / 2  # the response must not be late
+        response = await self.forwarder.forward_action(status.leader_id, forwarded)
+        if declared.action.after_forwarding is not None:
+            await declared.action.after_forwarding(halfway)
+        return response
 
     async def _run_once(self, request: Request, declared: DeclaredAction) -> Response:
         """Run an action, or join an earlier attempt with the same request id, so that retries are idempotent.

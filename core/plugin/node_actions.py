@@ -73,6 +73,7 @@ class Action:
     must_arrive: returns whether a response must be sent even if its audit entry fails, because it holds data that
         exists nowhere else.
     without_cluster: awaited first on a node that has no cluster, and so no leader. It may found a cluster.
+    after_forwarding: awaited on a follower after the leader's success, with the loop time at which it must return.
     recover: replaces `run`, under the RECOVERY guard, for a request with an operation token. It verifies that token.
     """
 
@@ -85,6 +86,7 @@ class Action:
     must_arrive: Callable[[Response], bool] = _never
     without_cluster: Callable[[], Awaitable[None]] | None = None
     recover: Run | None = None
+    after_forwarding: Callable[[float], Awaitable[None]] | None = None
 
     def select(self, request: Request) -> Action:
         """Return the form of this action that matches the request's credential."""

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from holdfast.cluster.seal.initialize import Initialization, split_counts
@@ -43,6 +44,9 @@ _PROVIDER_WARNING = (
     "auto-unseal does not work yet, because a seal provider failed or was slow. The leader keeps trying to add it, and"
     " logs the cause; until then, unseal the other nodes with the key shares"
 )
+
+UNSEAL_WAIT_S = 5.0
+"""How long a follower withholds the key shares while it unseals itself."""
 
 WrapNewKey = Callable[[Initialization[str]], Awaitable[Put]]
 
@@ -100,6 +104,20 @@ async def initialize_cluster(
         data={**fields, **mode, "root_token": encode_token(root_token, vault_api=vault_api)},
         warnings=tuple(warnings),
     )
+
+
+async def wait_until_unsealed(seal: SealManager, deadline: float) -> None:
+    """Give a follower time to unseal itself, so that it can serve its client's next request."""
+    if not seal.sealed:
+        return
+    unsealed = asyncio.Event()
+    unsubscribe = seal.on_change(lambda status: None if status.sealed else unsealed.set())
+    try:
+        with suppress(TimeoutError):
+            async with asyncio.timeout(UNSEAL_WAIT_S), asyncio.timeout_at(deadline):
+                await unsealed.wait()
+    finally:
+        unsubscribe()
 
 
 def _encrypt(field: str, keys: Sequence[str], texts: Sequence[str]) -> tuple[str, ...]:

@@ -35,7 +35,7 @@ from holdfast.server.service.checks import FailedCheck, describe_failures
 from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
-from holdfast.server.sys.initialization import INIT_FIELDS, WrapNewKey, initialize_cluster
+from holdfast.server.sys.initialization import INIT_FIELDS, WrapNewKey, initialize_cluster, wait_until_unsealed
 from holdfast.server.sys.providers import provider_health
 from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
@@ -227,6 +227,7 @@ class SealPaths:
                 INIT_FIELDS,
                 guard=public,
                 without_cluster=self._found_cluster,
+                after_forwarding=None if self._wrap_new_key is None else partial(wait_until_unsealed, self._seal),
             ),
         }
         keys = node_operation(self._read_keys, "Read the encrypted unseal keys.", guard=public, on_leader=False)

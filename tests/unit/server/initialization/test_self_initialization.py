@@ -35,7 +35,7 @@ FOREIGN_BACKUP = "holdfast-0123abcd-20200101T000000Z-7.hfsnap"
 POLICY = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
 VERSION = {"eval_source": "response", "response_name": "first", "field_selector": ["data", "version"]}
 REQUESTS = [
-    {"name": "mount", "path": "sys/auth/userpass", "data": {"type": "userpass"}},
+    {"name": "mount", "path": "sys/auth/userpass/", "data": {"type": "userpass"}},
     {"name": "first", "path": "secret/data/first", "data": {"data": {"a": "1"}}},
     {"name": "policy", "path": "/sys/policies/acl/admin", "data": {"policy": POLICY}},
     {"name": "token", "path": "auth/token/create-orphan", "data": {"id": "admin-token", "policies": ["admin"]}},
@@ -155,6 +155,19 @@ async def test_manual_init_with_declared_seal_leaves_cluster_unsealed(tmp_path: 
             await nodes.call("sys/init/keys")
 
 
+@pytest.mark.exhaustive
+async def test_follower_that_receives_manual_init_responds_once_it_is_unsealed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("holdfast.server.sys.initialization.UNSEAL_WAIT_S", 90)
+    async with new_nodes(tmp_path, 3, "initial_members") as nodes:
+        await nodes.start(0, 1, 2, initialize=None)
+        statuses = [await nodes.wait_status(number, lambda status: status["leader_id"]) for number in (0, 1)]
+        follower = nodes.running[1 if statuses[0]["leader_id"] == "n0" else 0]
+        await follower._handle(Request(operation=Operation.UPDATE, path="sys/init", timeout_s=180))
+        assert not follower.sealed
+
+
 async def test_manual_init_with_failing_provider_returns_keys_and_warning(tmp_path: Path) -> None:
     async with new_nodes(tmp_path) as nodes:
         (tmp_path / "age").write_text("")
@@ -197,9 +210,18 @@ async def test_node_that_others_do_not_list_founds_no_cluster(tmp_path: Path) ->
         assert not (await nodes.wait_advice(1, "n0 has not asked to join"))["peers"]
 
 
+@pytest.mark.exhaustive
+async def test_node_that_waits_for_the_founder_does_not_advise_manual_init(tmp_path: Path) -> None:
+    async with new_nodes(tmp_path, 2) as nodes:
+        (tmp_path / "age").write_text("")
+        await nodes.start(0)
+        await nodes.start(1, initialize=None)
+        await nodes.wait_advice(1, "n0 responded: the cluster has no keys yet")
+
+
 async def test_backup_on_any_node_prevents_initialization(tmp_path: Path) -> None:
     (tmp_path / "backups-1").mkdir()
-    (tmp_path / "backups-1" / FOREIGN_BACKUP).touch()
+    (tmp_path / "backups-1" / "saved-by-hand.hfsnap").touch()
     async with new_nodes(tmp_path, 2) as nodes:
         for number in (0, 1):
             await nodes.start(number, snapshots={"target": f"backups-{number}"})
@@ -235,7 +257,7 @@ async def test_initialization_continues_as_each_cause_is_fixed(tmp_path: Path) -
         await nodes.call("auth/userpass/login/ann", "update", password="correct horse")
     entries = map(json.loads, (tmp_path / "audit.log").read_text().splitlines())
     audited = [entry["request"]["path"] for entry in entries if entry["type"] == "response"]
-    assert list(dict.fromkeys(audited))[:6] == [request["path"].lstrip("/") for request in (*REQUESTS, user)]
+    assert list(dict.fromkeys(audited))[:6] == [request["path"].strip("/") for request in (*REQUESTS, user)]
 
 
 async def test_failed_request_blocks_clients_on_all_nodes_until_corrected(tmp_path: Path) -> None:
