@@ -27,6 +27,7 @@ from holdfast.auth.common.ldap_config import (
     diagnose_directory,
     directory_from_request,
     directory_response,
+    rebuild_with_directory,
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
@@ -167,7 +168,12 @@ class KerberosMethod:
     def inventory(self) -> Inventory:
         """The directory in which groups are looked up."""
         return Inventory(
-            StoredObjects("config/ldap", Groups, needs=lambda groups: [LDAP3] if groups.directory.url else [])
+            StoredObjects(
+                "config/ldap",
+                Groups,
+                needs=lambda groups: [LDAP3] if groups.directory.url else [],
+                rebuild=rebuild_with_directory,
+            )
         )
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002

@@ -21,6 +21,7 @@ from holdfast.auth.common.ldap_config import (
     diagnose_directory,
     directory_from_request,
     directory_response,
+    rebuild_with_directory,
 )
 from holdfast.auth.common.ldap_mappings import LdapEntries
 from holdfast.auth.common.ldap_renewal import account_facts, check_active, current_groups, record_groups
@@ -203,7 +204,7 @@ class LdapMethod:
     @property
     def inventory(self) -> Inventory:
         """The configuration, and the LDAP library."""
-        return Inventory(StoredObjects("config", Config), needs=[LDAP3])
+        return Inventory(StoredObjects("config", Config, rebuild=rebuild_with_directory), needs=[LDAP3])
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report problems of the stored configuration and mappings."""

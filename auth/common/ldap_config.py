@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import msgspec
@@ -12,6 +12,7 @@ from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings
 from holdfast.core.plugin.helpers.ldap import updated_endpoint
+from holdfast.core.plugin.inventory import from_response
 from holdfast.proto.errors import InvalidArgument
 
 DIRECTORY = parameters(Directory)
@@ -51,6 +52,14 @@ async def directory_from_request(
             "bindpass is missing: send it whenever url, rotation_url or binddn changes", field="bindpass"
         )
     return msgspec.structs.replace(directory, bindpass=ctx.data["bindpass"] or "", next_bindpass="")
+
+
+def rebuild_with_directory(kind: Any, data: Mapping[str, Any]) -> Any:
+    """Load a record with a `directory` from a read's response, which omits the password and the client's key."""
+    record = from_response(kind, data)
+    bindpass = "unknown" if record.directory.binddn else ""
+    directory = msgspec.structs.replace(record.directory, bindpass=bindpass, client_tls_cert="")
+    return msgspec.structs.replace(record, directory=directory)
 
 
 def diagnose_directory(path: str, directory: Directory) -> Iterator[Finding]:

@@ -11,6 +11,7 @@ from importlib import metadata
 from typing import Any
 
 import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.prerequisites import ROOT
@@ -129,6 +130,27 @@ async def test_rebuilt_connections_have_the_findings_of_the_stored_ones() -> Non
     stored = (await node.ask("read", "sys/diagnostics"))["findings"]
     assert sorted(result.findings) == [(one["path"], one["problem"]) for one in stored]
     assert len(stored) == 2
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "data", "pair"),
+    [
+        ("auth/ldap", "config", DIRECTORY, ("client_tls_cert", "client_tls_key")),
+        ("auth/kerberos", "config/ldap", DIRECTORY, ("client_tls_cert", "client_tls_key")),
+        ("ldap", "config", DIRECTORY, ("client_tls_cert", "client_tls_key")),
+        ("database", "config/a", CONNECTIONS["postgresql"], ("tls_certificate", "private_key")),
+    ],
+)
+async def test_secrets_that_a_read_omits_cause_no_finding(
+    kind: str, name: str, data: dict[str, Any], pair: tuple[str, str]
+) -> None:
+    node, path = await mount(next(plugin for plugin in plugins.load(()) if type_of(plugin) == kind))
+    authority = Authority()
+    key = authority.held.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
+    await node.ask("update", path + name, data | dict(zip(pair, (authority.pem, key), strict=True)))
+    result, _ = await review(node, path, kind)
+    stored = (await node.ask("read", "sys/diagnostics", {"prefix": path}))["findings"]
+    assert result == Review(findings=[(one["path"], one["problem"]) for one in stored])
 
 
 async def test_objects_that_only_an_earlier_release_accepts_are_named() -> None:
