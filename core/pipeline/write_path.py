@@ -54,6 +54,8 @@ _DECISION_AGE_MAX = timedelta(seconds=1)
 STAGED_WRITES_MIN = 8
 """With this many writes in flight, each yields between its stages (see `WritePath._end_stage`)."""
 
+_TOKEN_CREATIONS = frozenset(("auth/token", pattern) for pattern in ("create", "create-orphan", "create/{role}"))
+
 _NO_TURN = nullcontext()
 
 
@@ -258,7 +260,8 @@ class WritePath:
             if primary is not None:
                 await secondary.claim_use(write, txn, admitted.token)
             await count_use(write, txn, admitted.token)
-        if call.trail.issued_token is not None and not txn.writes and evaluated.intent is None:
+        issues_token = call.trail.issued_token is not None or effective.route.endpoint in _TOKEN_CREATIONS
+        if issues_token and not txn.writes and evaluated.intent is None:  # an empty entry would pass the fence
             return evaluated._replace(needs_entry=False)
         if primary is None and evaluated.response.auth and _is_plain_renewal(call, admitted):
             return evaluated._replace(is_repeatable=True)

@@ -402,3 +402,21 @@ async def test_a_follower_forwards_a_write_whose_reads_were_torn() -> None:
     await pair.follower.ask("patch", SECRET, {"data": {"b": 2}})
     assert pair.forwarded == [SECRET]
     assert (await pair.leader.ask("read", SECRET))["data"] == {"a": 1, "b": 2}
+
+
+@pytest.mark.parametrize("node", ["leader", "follower"])
+@pytest.mark.parametrize("route", ["create", "create-orphan", "create/app"])
+@virtual
+async def test_a_fenced_primary_creates_no_batch_token(node: str, route: str) -> None:
+    def check_fence() -> None:
+        if is_fenced:
+            raise Unavailable("stop-writes-after has stopped this primary")
+
+    is_fenced = False
+    pair = await Pair(check_fence=check_fence).start()
+    await pair.leader.ask("update", "auth/token/roles/app", {"orphan": True})
+    data = {"type": "batch", "policies": ["default"]}
+    await getattr(pair, node).auth(f"auth/token/{route}", data)
+    is_fenced = True
+    with pytest.raises(Unavailable, match="stop-writes-after"):
+        await getattr(pair, node).auth(f"auth/token/{route}", data)
