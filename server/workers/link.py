@@ -37,6 +37,8 @@ class Link(asyncio.Protocol):
 
     def __init__(self, *, on_closed: Callable[[], None], on_fatal: Callable[[Fatal], None]) -> None:
         self.handlers: dict[str, Callable[..., Any]] = {}
+        self.on_received: Callable[[], None] = lambda: None
+        """Called whenever bytes arrive."""
         self._on_closed = on_closed
         self._on_fatal = on_fatal
         self._loop = asyncio.get_running_loop()
@@ -92,6 +94,7 @@ class Link(asyncio.Protocol):
         self._on_closed()
 
     def data_received(self, data: bytes) -> None:
+        self.on_received()
         received, start = self._received, 0
         received += data
         while (body := start + _LENGTH_BYTES) <= len(received):

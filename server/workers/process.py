@@ -18,6 +18,7 @@ PING_S = 0.5
 
 STUCK_PINGS, STARTING_PINGS = 10, 240
 """A worker is killed after this many consecutive pings without a reply, when it is running and when it is starting.
+Any data from a running worker counts as a reply, because the actual reply may be queued behind large writes.
 
 Pings are counted instead of seconds, so that a pause of the main process or of the whole machine kills no worker.
 """
@@ -38,7 +39,7 @@ class WorkerProcess:
         self.dismissed = False
         self.problem = ""
         self.link = Link(on_closed=self._link_closed, on_fatal=on_fatal)
-        self.link.handlers["pong"] = self._pong
+        self.link.handlers["pong"] = lambda: None
         self.exited = asyncio.Event()
         self._disconnected = asyncio.Event()
         self._process: asyncio.subprocess.Process | None = None
@@ -89,6 +90,7 @@ class WorkerProcess:
     def mark_ready(self) -> None:
         """Record that the worker accepts connections."""
         self.ready, self._unanswered = True, 0
+        self.link.on_received = self._note_alive
 
     def kill_after(self, delay_s: float) -> None:
         """Kill the worker unless it exits within a delay, which replaces any earlier one."""
@@ -103,7 +105,7 @@ class WorkerProcess:
             with contextlib.suppress(ProcessLookupError):
                 self._process.kill()
 
-    def _pong(self) -> None:
+    def _note_alive(self) -> None:
         self._unanswered = 0
 
     def _link_closed(self) -> None:
