@@ -3,7 +3,9 @@
 import contextlib
 import itertools
 import json
+import os
 import re
+import signal
 import socket
 import ssl
 from collections.abc import Iterator
@@ -17,6 +19,7 @@ import pytest
 import yaml
 from support.running import Running, configured, eventually, running_cluster
 
+from holdfast.client.local_node import LocalNode
 from holdfast.core.watch import WATCHED_MAX
 from holdfast.gateways.common.limits import BATCH_GET_MAX, RECEIVED_BYTES_MAX, UNTAKEN_BYTES_MAX
 from holdfast.gateways.grpc.frames import frame
@@ -67,7 +70,9 @@ def stalled_calls(running: Running, load: Load, token: str) -> Iterator[None]:
     context.set_alpn_protocols(["h2"])
     client = h2.connection.H2Connection()
     client.initiate_connection()
-    if load.path != KV + "Watch":
+    if load.path == KV + "Watch":
+        client.increment_flow_control_window(2**30)
+    else:
         client.update_settings({h2.settings.SettingCodes.INITIAL_WINDOW_SIZE: 0})
     headers = [
         (":method", "POST" if load.body else "GET"),
@@ -85,7 +90,7 @@ def stalled_calls(running: Running, load: Load, token: str) -> Iterator[None]:
         def exchange() -> None:
             connection.sendall(client.data_to_send())
             data = connection.recv(65536)
-            assert data, "the node closed the connection"
+            assert data, f"the node closed the connection:\n{running.cluster.nodes[0].log_tail()}"
             for event in client.receive_data(data):
                 if isinstance(event, h2.events.ResponseReceived | h2.events.StreamReset):
                     answered.add(event.stream_id)
@@ -112,11 +117,22 @@ def stalled_calls(running: Running, load: Load, token: str) -> Iterator[None]:
         yield
 
 
-def peak_bytes(pid: int) -> int:
-    """Return the sum of the peak memory of a process and of its children."""
-    children = " ".join(file.read_text() for file in Path(f"/proc/{pid}/task/{pid}").glob("children")).split()
-    own = int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{pid}/status").read_text())[0]) * 1024
-    return own + sum(peak_bytes(int(child)) for child in children)
+def peak_bytes(node: LocalNode) -> int:
+    """Return the sum of the peak memory of a node's processes."""
+    statuses = "".join(Path(f"/proc/{pid}/status").read_text() for pid in (node.pid, *node.worker_pids))
+    return sum(map(int, re.findall(r"VmHWM:\s+(\d+)", statuses))) * 1024
+
+
+def read_limits(running: Running, kind: str) -> dict[str, float]:
+    """Return a metric of each limit on bytes."""
+    pattern = rf'(?m)^holdfast_limit_{kind}{{limit="(\w+_bytes)"}} (\S+)'
+    values = {name: float(value) for name, value in re.findall(pattern, running.metrics(running.cluster.nodes[0]))}
+    assert "client_bytes" in values
+    return values
+
+
+def wait_until_released(running: Running) -> None:
+    eventually(lambda: not any(read_limits(running, "in_use").values()), "all bytes are released")
 
 
 @pytest.mark.parametrize(("name", "workers"), CASES)
@@ -124,25 +140,45 @@ def test_a_node_at_a_limit_fits_the_chart_and_serves_a_quiet_client(name: str, w
     memory_limit = int(yaml.safe_load(CHART_VALUES.read_text())["resources"]["limits"]["memory"].removesuffix("Gi"))
     with running_cluster(1, configured(workers=workers)) as running, running.client(timeout_s=60) as quiet:
         (node,) = running.cluster.nodes
+        worker_pids = node.worker_pids
+        capacities = read_limits(running, "capacity")
 
-        def metric(kind: str, limit: str) -> float:
-            pattern = rf'(?m)^holdfast_limit_{kind}{{limit="{limit}"}} (\S+)'
-            return sum(map(float, re.findall(pattern, running.metrics(node))))
+        def is_loaded() -> bool:
+            in_use = read_limits(running, "in_use")
+            assert in_use["outgoing_bytes"] <= UNTAKEN_BYTES_MAX
+            assert node.worker_pids == worker_pids, node.log_tail()
+            assert peak_bytes(node) < memory_limit * 2**30
+            return any(in_use[limit] > capacities[limit] / 2 for limit in in_use)
 
         quiet.kv.put("large", SECRET)
         token = quiet.logical.write("auth/token/create", {}).auth["client_token"]
         with contextlib.ExitStack() as stack:
             for _ in range(ROUNDS_MAX):
                 stack.enter_context(stalled_calls(running, LOADS[name], token))
-                assert peak_bytes(node.pid) < memory_limit * 2**30
-                if metric("reached_total", r"\w+_bytes"):
+                if not (is_loaded() and any(read_limits(running, "reached_total").values())):
+                    continue
+                assert quiet.kv.get("large").data == SECRET
+                quiet.kv.put("quiet", SECRET)
+                if is_loaded():  # otherwise the stalled calls have timed out, and the quiet client has shown nothing
                     break
             else:
-                pytest.fail("no limit was reached")
-            assert metric("in_use", "outgoing_bytes") <= UNTAKEN_BYTES_MAX
-            assert quiet.kv.get("large").data == SECRET
-            quiet.kv.put("quiet", SECRET)
+                pytest.fail("the node did not stay at a limit")
             with running.client(token=token, timeout_s=60) as heavy:
                 assert not heavy.sys.seal_status().sealed
                 heavy.logical.write("auth/token/revoke-self", {})
-        eventually(lambda: not metric("in_use", r"\w+_bytes"), "all bytes are released")
+        wait_until_released(running)
+
+
+@pytest.mark.exhaustive
+def test_bytes_are_released_after_a_disconnect_a_crash_and_a_seal() -> None:
+    with running_cluster(1, configured(workers=1)) as running, running.client(timeout_s=60) as client:
+        (node,) = running.cluster.nodes
+        client.kv.put("large", SECRET)
+        with contextlib.ExitStack() as stack:
+            for interrupt in (stack.close, lambda: os.kill(node.worker_pids[0], signal.SIGKILL), client.sys.seal):
+                running.cluster.wait_for_workers()
+                for name in sorted(LOADS.keys() - {"batches"}):
+                    stack.enter_context(stalled_calls(running, LOADS[name]._replace(at_once=2), running.token))
+                assert read_limits(running, "in_use")["client_bytes"]
+                interrupt()
+                wait_until_released(running)
