@@ -58,11 +58,11 @@ from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.forwarding import ReadForwarder
 from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
+from holdfast.core.reads.watch_authorization import EngineCheck, WatchAuthorizer
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.budget import current_account
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
 from holdfast.core.tokens.batch import BatchTokens
-from holdfast.core.watch.authorization import EngineCheck, WatchAuthorizer
 from holdfast.core.watch.subject import Access
 from holdfast.proto.errors import (
     HoldfastError,

@@ -2,15 +2,39 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Protocol
+
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.pipeline.intake import Intake
+from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.policy.conditions import Window
 from holdfast.proto.errors import HoldfastError
+from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition
 from holdfast.storage.redacted import Redacted
 from holdfast.storage.transaction import Transaction
+
+
+class Transactions(Protocol):
+    """Begins transactions that use the read caches."""
+
+    def transaction(self) -> Transaction: ...
+
+
+class NodeState(Protocol):
+    """What a watch needs of the request path's `Intake`."""
+
+    consensus: Consensus
+    runtime: Runtime
+    gate: Callable[[], Barrier]
+    role: Callable[[], ClusterRole]
+
+    @property
+    def committer(self) -> Transactions: ...
 
 
 class TableEntries(Redacted, frozen=True, kw_only=True):
@@ -43,7 +67,7 @@ class TableEntries(Redacted, frozen=True, kw_only=True):
 class Inputs(Redacted, frozen=True, kw_only=True):
     """The inputs of an authorization, except the object's own policy. Most paths of a watch have equal inputs."""
 
-    intake: Intake
+    intake: NodeState
     """Provides the clock and the state from which the authorization was decided."""
     records: dict[bytes, int]
     """The revision of each record other than the tables, by physical key; 0 if it does not exist."""
