@@ -20,6 +20,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
@@ -64,6 +65,13 @@ def _extend_timeouts() -> None:
     node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
     network: Any = importlib.import_module("holdfast.cluster.peer.network")
     network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
+
+
+def _tolerate_slow_syncs() -> None:
+    """In every forked node: other tests' load on the shared disk must move neither leadership nor requests."""
+    node: Any = importlib.import_module("holdfast.server.node")
+    timing = node.raft_timing
+    node.raft_timing = lambda config: replace(timing(config), slow_sync_s=_PATIENCE_S)
 
 
 def _extend_audit_timeouts() -> None:
@@ -219,6 +227,7 @@ def _main() -> None:
         _extend_audit_timeouts()
         if _PATIENT in os.environ:
             _extend_timeouts()
+        _tolerate_slow_syncs()
         if hold_file := os.environ.get(_SNAPSHOT_HOLD_FILE):
             _drop_last_chunks(Path(hold_file))
         for sys.argv[1:] in job["commands"]:
