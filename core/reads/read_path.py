@@ -122,7 +122,7 @@ class ReadPath:
             outcomes += await asyncio.gather(*(self._forward_one(request, deadline, kind) for request in part))
         remaining = [request for request, outcome in zip(requests, outcomes, strict=True) if outcome is None]
         served = iter(await self._serve_here(remaining, deadline, CallKind.HANDED_OVER) if remaining else ())
-        self.intake.gate()  # withhold the responses if the node was sealed meanwhile
+        self._withhold_if_sealed()
         return [next(served) if outcome is None else outcome for outcome in outcomes]
 
     async def _forward_one(self, request: Request, deadline: Deadline, kind: CallKind) -> Outcome | None:
@@ -179,6 +179,10 @@ class ReadPath:
         finally:
             resume(requests)
 
+    def _withhold_if_sealed(self) -> None:
+        """Raise Sealed if the node was sealed while responses awaited the leader or the audit write."""
+        self.intake.gate()
+
     def _needs_barrier(self, requests: Iterable[Request]) -> bool:
         if self.intake.consensus.current():
             return False
@@ -187,7 +191,7 @@ class ReadPath:
     async def _release(self, outcomes: Mapping[int, Outcome], audit: BatchAudit) -> dict[int, Outcome]:
         """Return the outcomes once they are audited. A read that was not recorded gets AuditFailed. Raises Sealed."""
         failures = await audit.wait()
-        self.intake.gate()  # withhold the responses if the node was sealed during the audit write
+        self._withhold_if_sealed()
         return {**outcomes, **failures}
 
     async def _read_together(

@@ -64,7 +64,12 @@ MUTANTS = (
     Mutant(
         "fence_counts_one_secondary",
         "a primary accepts writes after a promotion, because another secondary keeps up",
-        Edit(source("fencing"), "Fence._check", "_promotable(replication_state)", "_promotable(replication_state)[:1]"),
+        Edit(
+            source("fencing"),
+            "Fence._check",
+            "self._silent_s(secondary) > limit_s * lease_fraction",
+            "secondary == _promotable(replication_state)[0] and self._silent_s(secondary) > limit_s * lease_fraction",
+        ),
         (fencing("primary_is_fenced_for_promotion_despite_healthy_secondary"),),
     ),
     Mutant(

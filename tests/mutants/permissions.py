@@ -251,7 +251,7 @@ MUTANTS = (
     Mutant(
         "permissions_a_sealed_node_gives_the_answer_that_it_was_auditing",
         "a secret leaves a node that has dropped its keys",
-        Edit("core/reads/read_path.py", "ReadPath._release", "self.intake.gate()", ""),
+        Edit("core/reads/read_path.py", "ReadPath._withhold_if_sealed", "self.intake.gate()", "pass"),
         _AUDITED_SEAL,
     ),
     Mutant(
