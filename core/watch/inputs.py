@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Protocol
 
 from holdfast.cluster.raft.consensus import Consensus
@@ -30,8 +29,10 @@ class NodeState(Protocol):
 
     consensus: Consensus
     runtime: Runtime
-    gate: Callable[[], Barrier]
-    role: Callable[[], ClusterRole]
+
+    def gate(self) -> Barrier: ...
+
+    def role(self) -> ClusterRole: ...
 
     @property
     def committer(self) -> Transactions: ...
