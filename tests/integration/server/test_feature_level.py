@@ -144,8 +144,14 @@ def test_release_rejects_the_snapshot_and_the_log_of_a_new_cluster(
         LocalCluster(current.cluster.directory, [joiner]).wait_listening()
         addresses = {"cluster_address": joiner.cluster_address, "api_address": joiner.api_address}
         write(current, "sys/storage/raft/join", node_id="node-2", **addresses)
-        eventually(lambda: "malformed" in joiner.log_tail(100), "the release cannot read messages with a history ID")
-        assert not current.seal_status(joiner).initialized
+        if SUPPORTED_LEVELS[release] >= 4:
+            eventually(lambda: not joiner.running, "the release exits when the data arrives")
+            assert rejection(release) in joiner.log_tail(100)
+        else:
+            eventually(
+                lambda: "malformed" in joiner.log_tail(100), "the release cannot read messages with a history ID"
+            )
+            assert not current.seal_status(joiner).initialized
     finally:
         joiner.stop()
     write(current, "secret/data/app", data={"the cluster": "still serves"})
