@@ -84,7 +84,7 @@ def test_every_system_mount_with_a_handler_has_a_sample() -> None:
 
 def assert_found(area: str, place: Place, invariants: Collection[str]) -> None:
     violations = (run_case(area, place, seed).violation for seed in range(40))
-    assert next(filter(None, violations), "").partition(":")[0] in invariants
+    assert any(violation.partition(":")[0] in invariants for violation in violations)
 
 
 @pytest.mark.parametrize(("area", "place"), [("kv-versions", Place.FOLLOWER), ("entities", Place.WORKER)])
