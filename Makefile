@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -58,6 +58,9 @@ dev: $(VENV)/.dev ## install the development tools
 
 system-deps: dev ## install the servers and tools that some tests require (Debian, root or sudo, micromamba)
 	@tests/install-system-deps $(VENV)
+
+vault-versions: dev ## install Vault 1.19 and 2.0 for the exhaustive tests, if micromamba is installed
+	@! command -v micromamba > /dev/null || tests/install-system-deps $(VENV) vault-versions
 
 lint: dev ## check formatting, lint rules, types, import contracts and .proto files; runs no tests
 	@$(BIN)/ruff format --check --quiet . || { echo "run 'make fmt'"; exit 1; }
@@ -92,7 +95,7 @@ test: dev ## run the tests of check and the cluster tests (SLOW=1: all of CI's);
 test-long: dev ## run only the slow tests: kills, failovers, migrations, memory scans, full disks, installs
 	@$(PYTEST_BY_FILE) -m "slow and not exhaustive" $(TESTS)
 
-test-exhaustive: dev ## run the tests that CI omits: repetitions, full comparisons with Vault, more property examples, self-checks of the tools
+test-exhaustive: vault-versions ## run the tests that CI omits: repetitions, full comparisons with Vault, more property examples, self-checks of the tools
 	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
 	@! command -v go > /dev/null || CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false '-gcflags=all=-N -l -dwarf=false' \
 		-o "$(abspath $(VENV))/vault-plugin-secrets-kv" github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
@@ -150,9 +153,9 @@ simulate-credentials: SEEDS = 200
 simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rotations against real PostgreSQL, Valkey and LDAP servers
 	@$(SIMULATE_REPLICATION) --scenario credentials $(SEEDS)
 
-random-migrations: SEEDS = 20
-random-migrations: dev ## rehearse, cut over and roll back SEEDS=20 random installations of real Vault (SEEDS=17:17 repeats seed 17)
-	@HOLDFAST_MIGRATION_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m exhaustive tests/integration/client/migration/test_random_installations.py
+random-migrations: SEEDS = 2
+random-migrations: vault-versions ## cut over and roll back SEEDS=2 random installations for each pair of Vault versions (SEEDS=17:17 PAIRS=1.19-2.0 repeats one)
+	@HOLDFAST_MIGRATION_SEEDS=$(SEEDS) HOLDFAST_MIGRATION_PAIRS="$(or $(PAIRS),all)" $(PYTEST) -s --no-skips -m exhaustive tests/integration/client/migration/test_random_installations.py
 
 compare-histories: SEEDS = 200
 compare-histories: dev ## run SEEDS=200 random histories of logins and tokens on Holdfast and on real Vault (root; SEEDS=17:17 repeats seed 17)

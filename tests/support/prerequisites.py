@@ -32,6 +32,8 @@ _FILES = {
     "coredns": [_VENV / "coredns/bin/coredns"],
     "pod-images": [_VENV / "pod-images"],  # built by `make test-pods`
     "vault-1.1": [_VENV / "vault-1.1/bin/vault"],
+    "vault-1.19": [_VENV / "vault-1.19/bin/vault"],  # installed by `make vault-versions`
+    "vault-2.0": [_VENV / "vault-2.0/bin/vault"],  # installed by `make vault-versions`
     "node-modules": [ROOT / "tests/clients/node/node_modules"],
     "axe-core": [ROOT / "ui/node_modules/axe-core/axe.min.js"],
     "vault-client-go": [_VENV / "vault-client-go"],

@@ -111,7 +111,7 @@ class RaftVault(Api):
             {self._seal}
         """)
 
-    def launch(self, program: str) -> None:
+    def launch(self, program: str, *flags: str, probe: str = "sys/seal-status") -> None:
         """Start a program on the data directory, and wait until it listens."""
         environment = {"HOME": str(self.directory), "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         environment["TZ"] = "UTC"  # Vault evaluates rotation schedules in local time
@@ -119,9 +119,9 @@ class RaftVault(Api):
         environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": f"{LOOPBACK}:1"}
         environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
         with (self.directory / "log").open("ab") as log:
-            command = [program, "server", f"-config={self.config_file}"]
+            command = [program, "server", f"-config={self.config_file}", *flags]
             self._process = subprocess.Popen(command, env=environment, cwd=self.directory, stdout=log, stderr=log)
-        eventually(lambda: self._status("sys/seal-status") == 200, "Vault listens")
+        eventually(lambda: self._status(probe) == 200, "Vault listens")
 
     def start(self, program: str) -> None:
         """Start a program on the data directory, initialize it the first time, and wait until it serves."""
