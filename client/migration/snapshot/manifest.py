@@ -9,6 +9,7 @@ import base64
 import hashlib
 import re
 from collections.abc import Iterator
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.migration.snapshot.barrier import Barrier
@@ -16,6 +17,7 @@ from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Step
 from holdfast.common.content_digest import content_digest, field_digests, normalize_credentials
+from holdfast.common.migration.terms import Terms
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 
 if TYPE_CHECKING:
@@ -150,9 +152,11 @@ def _objects_of_item(step: Step, name: str, item: Any) -> Iterator[tuple[str, st
     elif step.batch_field == "records":
         yield f"{name.removesuffix(item['key'])}records/{content_digest(item)}", ""
     elif step.batch_field == "tokens":
-        yield f"{base}accessors/{item['accessor']}", ""
+        terms = Terms(item["expire_time"], item["num_uses"], has_parent=bool(item["parent"]))
+        yield f"{base}accessors/{item['accessor']}", terms.encode()
     elif step.batch_field == "leases":
-        yield f"{step.path.removesuffix('import')}lookup/{item['lease_id']}", ""
+        terms = Terms(datetime.fromisoformat(item["expire_time"]).timestamp() if item["expire_time"] else None)
+        yield f"{step.path.removesuffix('import')}lookup/{item['lease_id']}", terms.encode()
     elif step.batch_field == "secret_ids":
         yield f"{base}role/{rest.removeprefix('secret-ids/')}/secret-id/{item['accessor']}", ""
     elif step.batch_field == "groups":
