@@ -34,10 +34,24 @@ _LDAP = {
     "enable_samaccountname_login": Added((1, 19), restricts=False),
 }
 
+_DELTA_CRLS = {"delta_crl_distribution_points": Added((1, 20), restricts=False)}
+
 FIELDS: Mapping[str, Mapping[str, Added]] = {
     "auth/kerberos/config/ldap": _LDAP,
-    "auth/ldap/config": _LDAP,
-    "pki/roles/*": {"serial_number_source": Added((1, 19), before="json-csr")},
+    "auth/kubernetes/role/*": {"bound_service_account_namespace_selector": Added((1, 16), restricts=False)},
+    "auth/ldap/config": {**_LDAP, "rotation_url": Added((1, 21), restricts=False)},
+    "ldap/config": {"enable_samaccountname_login": _LDAP["enable_samaccountname_login"]},
+    "pki/config/acme": {"max_ttl": Added((1, 17), matters=lambda config: 0 < config["max_ttl"] < 90 * 86_400)},
+    "pki/config/crl": {"max_crl_entries": Added((1, 19), matters=lambda _: False)},  # Holdfast has no limit either
+    "pki/config/urls": _DELTA_CRLS,
+    "pki/issuer/*": _DELTA_CRLS,
+    "pki/roles/*": {
+        "serial_number_source": Added(
+            (1, 19),
+            before="json-csr",  # but only a serial number that the role allows
+            matters=lambda role: role["serial_number_source"] == "json" and role["allowed_serial_numbers"],
+        )
+    },
     "ssh/roles/*": {
         "allow_empty_principals": Added(
             (1, 17, 6),
@@ -47,7 +61,19 @@ FIELDS: Mapping[str, Mapping[str, Added]] = {
     },
 }
 
+_IN_ALL_VERSIONS: Mapping[str, Mapping[str, Any]] = {
+    "auth/ldap/config": {
+        "groupfilter": "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))",
+        "tls_max_version": "tls12",
+        "token_type": "default",
+    },
+    "pki/config/crl": {"expiry": "72h"},
+    "pki/roles/*": {"subject_order": "vault"},
+}
+"""What an omitted field means in every version."""
+
 
 def implied_values(route: str) -> dict[str, Any]:
     """Return what it means that a response of Vault omits a field, where that is not Holdfast's default."""
-    return {name: field.before for name, field in FIELDS.get(route, {}).items() if field.before is not None}
+    earlier = {name: field.before for name, field in FIELDS.get(route, {}).items() if field.before is not None}
+    return {**_IN_ALL_VERSIONS.get(route, {}), **earlier}
