@@ -56,6 +56,14 @@ class Version:
         """Return whether this is the community edition of one of some releases of Vault."""
         return self.product == VAULT and self.number[:2] in releases
 
+    def predates(self, release: Number, backports: Sequence[Number] = ()) -> bool:
+        """Return whether this version lacks a change of Vault. OpenBao counts as having all, which is the stricter.
+
+        backports: the patch releases that brought the change to earlier series.
+        """
+        has_backport = any(patch[:2] == self.number[:2] and patch <= self.number for patch in backports)
+        return self.product != OPENBAO and self.number < release and not has_backport
+
     @property
     def import_warning(self) -> str:
         """Names an untested source, or is empty."""

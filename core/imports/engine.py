@@ -13,7 +13,7 @@ from holdfast.core.binary.imports import start_plugins
 from holdfast.core.drill import check_not_drill
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.imports.findings import FINDINGS_PATH
-from holdfast.core.imports.manifest import MANIFEST_PATH
+from holdfast.core.imports.manifest import MANIFEST_PATH, source_version
 from holdfast.core.imports.state import IMPORT_PATH, ImportState, Phase, import_state, store_state
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
@@ -162,7 +162,7 @@ class ImportEngine:
 
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     assert isinstance(view, Transaction)
-    return _to_response(await import_state(view))
+    return _to_response(await import_state(view), await source_version(view))
 
 
 async def find_content(txn: Transaction) -> str:
@@ -207,7 +207,7 @@ def _store(txn: Transaction, state: ImportState) -> Response:
     return _to_response(state)
 
 
-def _to_response(state: ImportState) -> Response:
+def _to_response(state: ImportState, version: str = "") -> Response:
     return Response(
         data={
             "state": state.phase.value,
@@ -217,5 +217,6 @@ def _to_response(state: ImportState) -> Response:
             "activation_time": state.activated,
             "withheld": state.withheld,
             **({"deactivation_time": state.deactivated} if state.deactivated else {}),
+            **({"source_version": version} if version else {}),
         }
     )

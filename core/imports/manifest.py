@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import msgspec
 
+from holdfast.common.migration.versions import MANIFEST_KEY
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import (
     Boolean,
@@ -53,6 +54,11 @@ async def stored_manifest(tree: StorageView) -> Manifest:
         pages.append(await _load(tree, len(pages)))
     objects = {path: detail for page in pages for path, detail in page.objects.items()}
     return msgspec.structs.replace(pages[0], objects=objects, more=False)
+
+
+async def source_version(tree: StorageView) -> str:
+    """Return the product and version that the import read, or "" if it recorded none. Raises BadRecord."""
+    return (await _load(tree, 0)).objects.get(MANIFEST_KEY, "")
 
 
 async def _load(tree: StorageView, number: int) -> Manifest:

@@ -19,13 +19,21 @@ def deactivate(app: App, *, yes: bool) -> None:
 
     The cluster keeps serving secrets, but changes no external system, issues no dynamic credentials and runs no
     scheduled work, so its next snapshot stays current. `holdfast migrate activate` undoes this. It needs a root token.
+    Before it asks for confirmation, it warns if a rollback to the imported Vault is untested or impossible.
 
     \b
     Example:
       holdfast migrate deactivate
     """
-    app.confirm("Dynamic credentials will no longer be issued, renewed or revoked. Deactivate the cluster?", yes=yes)
+    from holdfast.common.migration.versions import Version
+
     with app.without_vault_variables().client() as client:
+        source = (client.logical.read("sys/import").data or {}).get("source_version")
+        if source and (warning := Version.parse(source).rollback_warning):
+            app.caution(f"this cluster was imported from {source}, and {warning}.")
+        app.confirm(
+            "Dynamic credentials will no longer be issued, renewed or revoked. Deactivate the cluster?", yes=yes
+        )
         state = client.logical.write("sys/import/deactivate").data or {}
     app.show(dict(state), lambda: "Success! The cluster is deactivated.")
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import importlib.util
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
@@ -171,6 +171,7 @@ def check_prerequisites(key_files: Sequence[Path], seal_config: Path | None) -> 
         )
 
 
+@contextmanager
 def unlock(
     app: App,
     stream: IO[bytes],
@@ -178,13 +179,15 @@ def unlock(
     seal_config: Path | None,
     line: ProgressLine,
     vault_config: Path | None = None,
-) -> AbstractContextManager[Barrier]:
-    """Read a snapshot, and obtain its keys as the key options specify. Call `check_prerequisites` first.
+) -> Iterator[Barrier]:
+    """Read a snapshot with the keys that the options specify, and name an untested source.
 
-    vault_config: replaces a missing `seal_config` if the snapshot needs one.
+    Call `check_prerequisites` first.     vault_config: replaces a missing `seal_config` if the snapshot needs one.
     """
     from holdfast.client.cli.migrate.snapshot_keys import choose_seal
     from holdfast.client.migration.snapshot import importer
+    from holdfast.client.migration.snapshot.layout import read_version
+    from holdfast.client.migration.snapshot.records import Records
 
     # A core dump would write the source's keys to disk.
     disable_core_dumps()
@@ -195,7 +198,12 @@ def unlock(
         return choose_seal(app, config, key_files, seal_config or fallback)
 
     consul_path = click.get_current_context().meta.get(_CONSUL_PATH)
-    return importer.open_snapshot(stream, get_seal, line.print_message, consul_path=consul_path)
+    with importer.open_snapshot(stream, get_seal, line.print_message, consul_path=consul_path) as barrier:
+        version = read_version(Records.open(barrier))
+        for warning in filter(None, (version.import_warning, version.rollback_warning)):
+            line.end()
+            app.caution(f"{warning}.")
+        yield barrier
 
 
 def open_file(file: Path) -> IO[bytes]:

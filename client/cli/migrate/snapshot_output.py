@@ -32,6 +32,7 @@ def as_json(report: Report) -> dict[str, Any]:
         "complete": exit_code(report) == 0,
         "dry_run": report.dry_run,
         "snapshot": {"digest": report.digest, "raft_index": report.raft_index},
+        "source_version": str(report.version),
         "records": report.records,
         "imported": dict(sorted(report.imported.items())),
         "findings": [finding.as_json() for finding in report.findings],
@@ -48,7 +49,7 @@ def as_text(report: Report) -> str:
     rows = [(kind, f"{count:,}") for kind, count in sorted(report.imported.items())]
     records = ", ".join(f"{count:,} {state}" for state, count in report.records.items())
     parts = [
-        f"Snapshot {describe_origin(report.raft_index)}. Records: {records}.",
+        f"Snapshot {describe_origin(report.raft_index)}. Records: {records}. Source: {report.version}.",
         table(("Kind", "To Import" if report.dry_run else "Imported"), rows) if rows else "",
         *(_format_section(title, report.select(severity)) for severity, title in _TITLES.items()),
         _conclude(report),

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Literal
@@ -10,6 +9,7 @@ from typing import Any, Literal
 from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.records import Records
+from holdfast.common.migration.versions import OPENBAO, VAULT, Version
 
 Table = Literal["mounts", "auth", "audit"]
 
@@ -89,10 +89,17 @@ def is_openbao(root: Records) -> bool:
     return "core/root-key" in root or any(root.names("core/mounts/"))
 
 
+def read_version(root: Records) -> Version:
+    """Return the newest version in the source's history. Vault cannot be downgraded, so that one serves the data."""
+    number = max((Version.parse(name).number for name in root.names("core/versions/")), default=())
+    mounts = root.peek_field("core/mounts", "entries") or ()
+    is_openbao_2_0 = number[:2] == (2, 0) and not any(entry["type"] == "agent_registry" for entry in mounts)
+    return Version(number, OPENBAO if is_openbao(root) or is_openbao_2_0 else VAULT)
+
+
 def rejects_slashes_in_templates(root: Records) -> bool:
     """Return whether the source is known to grant nothing for a template's value with a "/": OpenBao 2.6 or later."""
-    versions = (tuple(map(int, re.findall("[0-9]{1,9}", name))) for name in root.names("core/versions/"))
-    return is_openbao(root) and any(version >= (2, 6) for version in versions)
+    return is_openbao(root) and read_version(root).number >= (2, 6)
 
 
 def _read_mounts(records: Records, namespace_id: str) -> Iterator[Mount]:

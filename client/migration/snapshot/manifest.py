@@ -14,10 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
+from holdfast.client.migration.snapshot.layout import read_version
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.scope import BATCH_BYTES_MAX, Step
 from holdfast.common.content_digest import content_digest, field_digests, normalize_credentials
 from holdfast.common.migration.terms import Terms
+from holdfast.common.migration.versions import MANIFEST_KEY
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 
 if TYPE_CHECKING:
@@ -62,7 +64,7 @@ class Manifest:
         created = archive.created or _find_last_login(Records.open(barrier))
         source = {"source_cluster_id": cluster_id, "source_index": archive.raft_index, "source_time": created}
         pages, size = [dict[str, str]()], 0
-        for path, detail in self._objects.items():
+        for path, detail in {MANIFEST_KEY: str(read_version(Records.open(barrier))), **self._objects}.items():
             if size > BATCH_BYTES_MAX // 4 or len(pages[-1]) == _PAGE_OBJECTS_MAX:
                 pages.append({})
                 size = 0

@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 
 from holdfast.common.migration.findings import Finding, Severity
+from holdfast.common.migration.versions import Version
 
 __all__ = ["Finding", "Report", "Severity"]
 
@@ -25,6 +26,8 @@ class Report:
     findings: list[Finding] = field(default_factory=list)
     records: dict[str, int] = field(default_factory=dict)
     _failed: set[tuple[str, str]] = field(default_factory=set, repr=False)
+    version: Version = field(default=Version(()), kw_only=True)
+    """That of the source."""
 
     def add(self, severity: Severity, kind: str, name: str, reason: str) -> None:
         """Record a finding."""

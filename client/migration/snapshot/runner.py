@@ -16,7 +16,7 @@ from holdfast.client.migration.snapshot.errors import (
     Unsupported,
     describe_decoding_error,
 )
-from holdfast.client.migration.snapshot.layout import read_namespaces
+from holdfast.client.migration.snapshot.layout import read_namespaces, read_version
 from holdfast.client.migration.snapshot.records import IRRELEVANT, READ, UNCLAIMED, Records
 from holdfast.client.migration.snapshot.report import Finding, Report, Severity
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
@@ -54,11 +54,11 @@ def run_translators(
     progress: receives the number of objects imported so far.
     plugins: those that the cluster already has.
     """
-    report = Report(send is None, barrier.archive.digest, barrier.archive.raft_index)
+    records = Records.open(barrier)
+    report = Report(send is None, barrier.archive.digest, barrier.archive.raft_index, version=read_version(records))
     if (consul_path := barrier.archive.consul_path) is not None:
         reason = "Vault does not authenticate Consul's files, so only a verification can detect a removed record"
         report.add(Severity.NOTE, "Consul storage", consul_path, reason)
-    records = Records.open(barrier)
     pool = ThreadPoolExecutor(concurrency, "import")
     sender = _Sender(send or (lambda _: ()), report, pool, 2 * concurrency if send else 0, progress)
     location = "the mount tables"
