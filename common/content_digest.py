@@ -40,18 +40,19 @@ def normalize_credentials(data: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _field_digest(value: Any) -> str | None:
-    normalized = _normalized(value) if value else None
+    normalized = canonical(value) if value else None
     return None if normalized is None else content_digest(normalized)[:12]
 
 
 def is_same(one: Any, other: Any) -> bool:
     """Compare JSON data, regardless of the order of lists and of how an empty value is spelled."""
-    return bool(_normalized(one) == _normalized(other))
+    return bool(canonical(one) == canonical(other))
 
 
-def _normalized(value: Any) -> Any:
+def canonical(value: Any) -> Any:
+    """Return JSON data with sorted lists, stripped strings, and None for each empty value."""
     if isinstance(value, Mapping):
-        return {name: _normalized(item) for name, item in value.items()} or None
+        return {name: canonical(item) for name, item in value.items()} or None
     if isinstance(value, list | tuple):
-        return sorted({json.dumps(_normalized(item), sort_keys=True) for item in value}) or None
+        return sorted({json.dumps(canonical(item), sort_keys=True) for item in value}) or None
     return (value.strip() if isinstance(value, str) else value) or None

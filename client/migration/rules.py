@@ -10,10 +10,10 @@ import re
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any
 
-from holdfast.client.migration.snapshot.declared import PARAMETERS
 from holdfast.client.migration.snapshot.fields import Fields, is_set
 from holdfast.client.migration.snapshot.report import Severity
-from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX, DISPLAY_NAME_BYTES_MAX
+from holdfast.common.migration.declared import PARAMETERS
+from holdfast.common.migration.properties import COSMETIC
 
 AddFinding = Callable[[Severity, str, str, str], None]
 """Receives the severity, kind, name and reason of a finding."""
@@ -36,7 +36,6 @@ TUNING: Mapping[str, Any] = {
 
 _TYPE_ALIASES = {"generic": "kv", "kv-v2": "kv", "aws-ec2": "aws", "openldap": "ldap"}
 _NAME_BYTES_MAX = 256
-_COSMETIC = {"description": DESCRIPTION_BYTES_MAX, "display_name": DISPLAY_NAME_BYTES_MAX}
 _DECLARED = {**PARAMETERS, "sys/policies/password/*": {"policy": "value", "entropy_source": "nonzero"}}
 
 _HARMLESS: Mapping[str, Mapping[str, str | None]] = {
@@ -92,7 +91,7 @@ def object_fields(route: str, source: Mapping[str, Any], *, is_stored: bool) -> 
 def shorten_cosmetic(kind: str, name: str, parameters: Mapping[str, Any], report: AddFinding) -> dict[str, Any]:
     """Return an object's parameters with its description and display name within the limits. Not for secret data."""
     shortened = dict(parameters)
-    for field, bytes_max in _COSMETIC.items():
+    for field, bytes_max in COSMETIC.items():
         text = parameters.get(field)
         if isinstance(text, str) and len(encoded := text.encode(errors="replace")) > bytes_max:
             shortened[field] = encoded[:bytes_max].decode(errors="ignore")

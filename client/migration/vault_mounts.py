@@ -8,11 +8,11 @@ from typing import Any
 
 from holdfast.client.migration import rules, vault_transit
 from holdfast.client.migration.model import Document, Inventory, Listing
-from holdfast.client.migration.snapshot.declared import PARAMETERS
 from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.report import Severity
 from holdfast.client.migration.vault_objects import read_collection, to_document
 from holdfast.client.migration.verification.stores import VaultStore
+from holdfast.common.migration.declared import PARAMETERS
 
 _SYSTEM_TTL_S = 768 * 3600
 _LOCKOUT = {**rules.DEFAULT_LOCKOUT, "lockout_disable": False}

@@ -12,6 +12,7 @@ from typing import IO, Any
 from urllib.parse import quote, urlencode
 
 from holdfast.common import http, json_codec
+from holdfast.common.migration.versions import Version
 from holdfast.proto.errors import Unavailable
 
 _LIMITS = http.Limits(total_s=300, bytes_max=256 * 1024 * 1024)
@@ -62,6 +63,10 @@ class Vault:
         """Return the seal status, which has the version, the cluster ID and the type of storage."""
         return await self.send("GET", "sys/seal-status")
 
+    async def version(self) -> Version:
+        """Return the product and its version."""
+        return Version.from_health(await self.send("GET", "sys/health"))
+
     async def download(self, path: str, output: IO[bytes]) -> None:
         """Write the body of a response to a file as it arrives. Raises Rejected and Unavailable."""
         response = await self._request("GET", f"/v1/{path}", consume=lambda body: shutil.copyfileobj(body, output))
@@ -82,8 +87,12 @@ class Vault:
 
     async def parameters(self, path: str) -> frozenset[str]:
         """Return the parameters that Vault declares for a write to a path."""
-        schemas = (await self.send("GET", path, query={"help": 1}))["openapi"]["components"]["schemas"]
+        document = (await self.send("GET", path, query={"help": 1})).get("openapi") or {}
+        schemas = document.get("components", {}).get("schemas", {})
         requests = [schema for name, schema in schemas.items() if name.endswith("Request")]
+        for item in document.get("paths", {}).values():  # before Vault 1.11, the schemas are inline
+            content = item.get("post", {}).get("requestBody", {}).get("content", {})
+            requests += [body["schema"] for body in content.values()]
         return frozenset(name for schema in requests for name in schema.get("properties", ()))
 
     async def send(

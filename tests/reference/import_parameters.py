@@ -7,7 +7,7 @@ from support.checkout import ROOT
 
 from reference.http_paths import Json, is_duration, openapi_paths
 
-FILE = ROOT / "client/migration/snapshot/declared.py"
+FILE = ROOT / "common/migration/declared.py"
 
 _HEADER = '''\
 """The parameters of each stored object, by mount type and path. `make reference` generates this from the declarations.

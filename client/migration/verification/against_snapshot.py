@@ -19,10 +19,10 @@ from holdfast.client.migration.snapshot.registry import is_supported
 from holdfast.client.migration.verification import mounts, namespaces, stored
 from holdfast.client.migration.verification.comparison import Pair, Recorder
 from holdfast.client.migration.verification.objects import Objects, find_objects
-from holdfast.client.migration.verification.properties import select
 from holdfast.client.migration.verification.stored_settings import find_settings
 from holdfast.client.migration.verification.stores import ClusterStore, Data
 from holdfast.common.migration import kinds
+from holdfast.common.migration.properties import select
 from holdfast.proto.errors import HoldfastError, NotFound, Unauthenticated, Unavailable
 
 _EXPIRY_MARGIN_S = 2

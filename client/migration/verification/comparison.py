@@ -8,10 +8,10 @@ from concurrent.futures import Executor
 from dataclasses import dataclass, field
 from itertools import islice
 
-from holdfast.client.migration.verification.properties import find_changed
 from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common.migration.findings import Finding, Severity
+from holdfast.common.migration.properties import find_changed
 from holdfast.proto.errors import HoldfastError, Unauthenticated, Unavailable
 
 _PENDING_MAX = 256

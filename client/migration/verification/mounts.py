@@ -7,9 +7,9 @@ from functools import partial
 
 from holdfast.client.migration.verification.comparison import Comparison, align_common
 from holdfast.client.migration.verification.objects import compare_objects, find_objects
-from holdfast.client.migration.verification.properties import digest, select, select_all
 from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common import json_codec
+from holdfast.common.migration.properties import digest, select, select_all
 
 
 def compare_mount(comparison: Comparison, namespace: str, path: str, entry: Data) -> None:

@@ -10,10 +10,10 @@ from holdfast.client.migration.verification.comparison import Comparison, align_
 from holdfast.client.migration.verification.grants import compare_grants
 from holdfast.client.migration.verification.mounts import compare_mount
 from holdfast.client.migration.verification.objects import Objects, compare_objects
-from holdfast.client.migration.verification.properties import select, select_all
 from holdfast.client.migration.verification.stores import Data, Store
 from holdfast.common.migration import kinds
 from holdfast.common.migration.kinds import ObjectKind
+from holdfast.common.migration.properties import select, select_all
 from holdfast.proto.errors import PermissionDenied
 
 _BUILT_IN = ("sys/", "identity/", "cubbyhole/")

@@ -22,8 +22,8 @@ from holdfast.client.migration.snapshot.fields import parse_time
 from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.protobuf import Message
 from holdfast.client.migration.snapshot.records import Records, decompress, parse_json
-from holdfast.client.migration.verification.properties import digest, select
 from holdfast.client.migration.verification.stores import Data
+from holdfast.common.migration.properties import digest, select
 
 TOKENS, LEASES = "sys/token/id/", "sys/expire/id/"
 _NANOSECONDS = 10**9

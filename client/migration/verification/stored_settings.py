@@ -102,7 +102,7 @@ def find_settings(objects: Objects, record: Data, found: Data) -> Data:
         if not (candidates := [values[_fold(spelling)] for spelling in spellings if _fold(spelling) in values]):
             continue
         value = next(filter(None, candidates), candidates[0])
-        if value in (None, "") and objects.is_unset(name, found[name]):
+        if value in (None, "") and objects.schema.is_unset(name, found[name]):
             continue
         with suppress(*DECODING_ERRORS):
             settings[name] = _decode(objects, name, value)

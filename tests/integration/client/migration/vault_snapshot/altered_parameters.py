@@ -14,7 +14,6 @@ from typing import Any
 from support.vault_snapshots import RaftVault
 
 from holdfast.client.migration.json_api import JsonApi
-from holdfast.client.migration.snapshot.declared import PARAMETERS
 from holdfast.client.migration.snapshot.importer import open_snapshot
 from holdfast.client.migration.snapshot.layout import read_namespaces
 from holdfast.client.migration.snapshot.records import Records
@@ -27,6 +26,7 @@ from holdfast.client.migration.verification.objects import Objects, compare_obje
 from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.client.migration.verification.stores import ClusterStore, Store, VaultStore
 from holdfast.common.migration import kinds
+from holdfast.common.migration.declared import PARAMETERS
 from holdfast.common.migration.findings import Finding
 
 CREDENTIALS = {

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Container, Iterable
+from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any
 
-from holdfast.client.migration import rules
-from holdfast.client.migration.verification.stores import Data
 from holdfast.common import json_codec
+from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX, DISPLAY_NAME_BYTES_MAX
+
+Data = Mapping[str, Any]
+
+COSMETIC = {"description": DESCRIPTION_BYTES_MAX, "display_name": DISPLAY_NAME_BYTES_MAX}
+"""The fields that the import shortens, each with its limit in bytes."""
 
 _TIME_TOLERANCE = timedelta(seconds=1)
 """Holdfast stores TTLs in whole seconds."""
@@ -28,7 +32,7 @@ def normalize(name: str, value: Any) -> Any:
     """Return a field in a comparable form: lists are sets, times are parsed, and empty is None."""
     if not value:
         return None
-    if isinstance(value, list):
+    if isinstance(value, list | tuple):
         items = (item.strip() if isinstance(item, str) else digest(item) for item in value)
         if "cidr" in name:  # Vault omits the length of a single address
             return frozenset(str(item).removesuffix("/128" if ":" in str(item) else "/32") for item in value)
@@ -36,8 +40,8 @@ def normalize(name: str, value: Any) -> Any:
     if isinstance(value, str) and name.endswith(("_time", "_rotation")):
         with suppress(ValueError):
             return None if value.startswith("0001-") else datetime.fromisoformat(value)
-    if name in ("description", "display_name"):  # the import shortens a long one, with a note
-        return rules.shorten_cosmetic("", "", {name: value}, lambda *_: None)[name]
+    if isinstance(value, str) and name in COSMETIC:
+        return value.encode(errors="replace")[: COSMETIC[name]].decode(errors="ignore")
     return value
 
 
