@@ -24,6 +24,7 @@ from holdfast.core.mounts.moved_keys import former_paths_after_move
 from holdfast.core.mounts.moved_policies import warn_about_denials
 from holdfast.core.mounts.moved_rules import copy_rules
 from holdfast.core.mounts.paths import split
+from holdfast.core.mounts.purge_protection import PROTECTED, is_mount_protected
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import (
     AUTH_PREFIX,
@@ -42,6 +43,7 @@ from holdfast.core.mounts.table import (
     new_mount,
 )
 from holdfast.core.namespaces.records import check_no_namespace
+from holdfast.core.pipeline.follow_up import FollowUpFailed
 from holdfast.core.plugin import (
     Boolean,
     Engine,
@@ -518,11 +520,15 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
     assert isinstance(view, View)
     if mount is None:  # as in Vault, disabling a missing mount succeeds
         return await unmounter.repeat(ctx, transaction_of(view), ctx.scope.path + path, table.dropping)
+    if await is_mount_protected(transaction_of(view), ctx.scope, mount):  # before any lease is revoked
+        raise FailedPrecondition(PROTECTED)
 
     async def remove(txn: Transaction) -> str | None:
         current = await find_mount_table(txn, ctx.scope)
         if current is None or mount.uuid not in current.by_uuid:
             return None
+        if await is_mount_protected(txn, ctx.scope, mount):
+            raise FollowUpFailed(PROTECTED)
         _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
         return mount.records(ctx.scope)
 

@@ -17,6 +17,7 @@ from uuid import UUID
 import msgspec
 
 from holdfast.core.leases.unmounting import Unmounter
+from holdfast.core.mounts.purge_protection import PROTECTED, is_namespace_protected
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import MountTable, check_table_size, find_mount_table
@@ -301,6 +302,8 @@ async def _delete(unmounter: Unmounter, ctx: HandlerContext, tree: StorageView) 
     table.check_open(scope)
     if _has_children(table, scope):
         raise FailedPrecondition("the namespace has child namespaces: delete them first")
+    if await is_namespace_protected(txn, scope):  # before any lease is revoked
+        raise FailedPrecondition(PROTECTED)
     mount_table = None
     with suppress(BadRecord):  # an unreadable table must not prevent the deletion
         mount_table = await find_mount_table(txn, scope)
@@ -314,6 +317,8 @@ async def _drop(scope: Scope, txn: Transaction) -> str | None:
         return None
     if _has_children(table, scope) or table.locked(scope.path):
         raise FollowUpFailed("the namespace was locked or got a child during its deletion: only its leases are revoked")
+    if await is_namespace_protected(txn, scope):
+        raise FollowUpFailed(PROTECTED)
     remaining = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
     txn.put(TABLE_PATH, Namespaces(remaining, (*table.dropping, *scope.everything)).encode())
     txn.delete(metadata_path(scope.path, _parent(table, scope.path)))

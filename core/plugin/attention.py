@@ -53,6 +53,8 @@ class Reason(enum.StrEnum):
     UNCHECKED = enum.auto()
     RESTORED = enum.auto()
     FALLBACK = enum.auto()
+    NEAR_LIMIT = enum.auto()
+    NAME_CONFLICT = enum.auto()
 
 
 @dataclass(frozen=True)

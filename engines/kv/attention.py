@@ -6,11 +6,12 @@ from collections.abc import AsyncIterator, Callable
 from datetime import UTC, datetime
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.records import find
+from holdfast.engines.kv.capacity import is_near_limit
 from holdfast.engines.kv.deadlines import DEADLINES, has_deadline
-from holdfast.engines.kv.records import decode_secret
+from holdfast.engines.kv.records import decode_secret, read_settings
 from holdfast.engines.kv.rotation.state import FOLDER, Rotation, load_rotation
 
 
@@ -26,10 +27,13 @@ async def inspect_rotation(context: AttentionContext, view: StorageView, secret_
 
 
 async def inspect_secret(context: AttentionContext, view: StorageView, path: str) -> AsyncIterator[Item]:
-    """Report the end of the current version, unless a rotation will replace it in time."""
+    """Report a nearly full secret, and the end of the current version unless a rotation will replace it in time."""
     secret = decode_secret(await view.get(f"meta/{path}"))
     if secret is None or secret.deleted is not None:
         return
+    if is_near_limit(secret) and (await read_settings(view)).azure_vault:
+        detail = f"it has {len(secret.stored_versions()):,} versions; at the limit, writes are rejected"
+        yield Item(_subject(path), Reason.NEAR_LIMIT, detail=detail)
     version = secret.version(0)
     if version is None or version.attributes.disabled or not version.readable(context.now):
         return

@@ -1,18 +1,21 @@
-"""The index of the secrets whose current version has an expiry or a scheduled deletion."""
+"""The index of the secrets whose current version has an expiry or a scheduled deletion, or that are near a limit."""
 
 from __future__ import annotations
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.candidate_index import CandidateIndex
+from holdfast.engines.kv.capacity import is_near_limit
 from holdfast.engines.kv.secret import Secret
 
 DEADLINES = CandidateIndex(folder="ends", state_path="ends-state")
 
 
 def has_deadline(secret: Secret | None) -> bool:
-    """Return whether the current version has an end that the report could show."""
+    """Return whether the secret or its current version has an end that the report could show."""
     if secret is None or secret.deleted is not None:
         return False
+    if is_near_limit(secret):
+        return True
     version = secret.version(0)
     if version is None or version.destroyed:
         return False

@@ -78,7 +78,7 @@ from holdfast.engines.kv.records import (
 )
 from holdfast.engines.kv.recovery import (
     PERIOD_S,
-    check_unprotected,
+    check_may_destroy,
     delete_secret,
     purge_due,
     purge_secret,
@@ -242,7 +242,7 @@ async def destroy_versions(ctx: HandlerContext, view: StorageView) -> Response:
     numbers = ctx.data["versions"]
     secret = await load_for_update(ctx, view)
     if secret is not None:
-        await check_unprotected(view)
+        await check_may_destroy(ctx, view)
         changed, destroyed = secret.with_destroyed(numbers)
         await store(ctx, view, secret, changed)
         drop(view, secret, destroyed)

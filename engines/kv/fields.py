@@ -10,6 +10,7 @@ from typing import Any, ClassVar
 from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.kv.secret import Secret
@@ -249,6 +250,7 @@ MOUNT_SETTINGS: Mapping[str, Field] = {
     "purge_protection": Boolean(
         "Forbid permanent removal during the recovery window. Cannot be disabled once enabled."
     ),
+    "azure_vault": AZURE_VAULT,
 }
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
 from holdfast.engines.kv.records import version_data_key
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.transit_encryption import KEY_ERRORS, transit_decrypt, transit_encrypt
@@ -14,6 +15,7 @@ BYTES_MAX = 1536 * 1024
 
 _OTHER_ROUTE = "set the key again with an update of metadata/<path>"
 _DENIED = "you may not use one of the keys. Set the key again with access to both keys"
+_PROTECTED = "it is under purge protection, and deleting the new key would destroy it"
 _TOO_LARGE = "the versions are too large for one write. Set the key again to continue"
 
 
@@ -25,6 +27,8 @@ async def reencrypt_staged(
     As in AWS, a version keeps its key if the caller cannot use both keys, so that a lost key can still be replaced.
     written_bytes: the version data that the request has already written.
     """
+    if secret.key and await is_protected_vault(view):
+        return secret, tuple(_warning(number, _PROTECTED) for number in _staged_with_other_key(secret))
     warnings = []
     for number in _staged_with_other_key(secret):
         try:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.helpers.azure_vault import change_settings
+from holdfast.core.plugin.helpers.soft_delete import DAYS_MIN
 from holdfast.engines.kv.attribution import add_to_metadata
 from holdfast.engines.kv.check_and_set import check_exists
 from holdfast.engines.kv.details import all_details, details_in_list
@@ -40,7 +42,10 @@ async def read_metadata(ctx: HandlerContext, view: StorageView) -> Response:
     if not ctx.data["details"]:
         return Response(data=add_to_metadata(secret_metadata(secret), secret))
     status = {"rotation": await rotation_status(ctx, view, secret), "accessed": await last_access_date(view, secret)}
-    return Response(data={**all_details(secret), **status})
+    details = all_details(secret)
+    for version in details["versions"]:
+        version["has_value"] = secret.readable(version["version"], ctx.now)
+    return Response(data={**details, **status})
 
 
 async def readable_custom_metadata(ctx: HandlerContext, view: StorageView, path: str) -> dict[str, str] | None:
@@ -75,7 +80,7 @@ async def write_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         await store(ctx, view, before, secret)
     if ctx.data["details"]:
         return Response(data=details_in_list(secret), warnings=warnings)
-    return _settings_response(ctx, warnings)
+    return await _settings_response(ctx, view, warnings)
 
 
 async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
@@ -93,7 +98,7 @@ async def patch_metadata(ctx: HandlerContext, view: StorageView) -> Response:
         elif "key" in changes:
             warnings = warn_of_other_keys(changed)
         await store(ctx, view, secret, changed)
-    return _settings_response(ctx, warnings)
+    return await _settings_response(ctx, view, warnings)
 
 
 async def read_config(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
@@ -109,12 +114,19 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
         raise FailedPrecondition("purge protection cannot be disabled, and its recovery window cannot be shortened")
     if after.purge_protection and not after.recovery_window_s:
         raise InvalidArgument("purge_protection requires a recovery_window: send both", field="recovery_window")
+    if after.azure_vault and after.recovery_window_s < DAYS_MIN * 86_400:
+        raise InvalidArgument(
+            f"an Azure vault needs a recovery_window of at least {DAYS_MIN}d", field="recovery_window"
+        )
+    await change_settings(ctx, view, before, after)
     if after != before:
         view.put(CONFIG, after.encode())
-    return _settings_response(ctx)
+    return await _settings_response(ctx, view)
 
 
-def _settings_response(ctx: HandlerContext, warnings: tuple[str, ...] = ()) -> Response:
-    if (ctx.data["max_versions"] or 0) > MAX_VERSIONS_LIMIT:
+async def _settings_response(ctx: HandlerContext, view: StorageView, warnings: tuple[str, ...] = ()) -> Response:
+    if ctx.data["max_versions"] and (await read_settings(view)).azure_vault:
+        warnings += (f"max_versions has no effect: an Azure vault retains {MAX_VERSIONS_LIMIT:,} versions",)
+    elif (ctx.data["max_versions"] or 0) > MAX_VERSIONS_LIMIT:
         warnings += (f"max_versions is stored, but a secret retains at most {MAX_VERSIONS_LIMIT:,} versions",)
     return Response(warnings=warnings) if warnings else _EMPTY_RESPONSE

@@ -8,6 +8,7 @@ purge/<hour>/<id>        the path of a deleted, recoverable secret; <hour> is it
 ends/<path>, ends-state  in a large mount, the index of the secrets with a deadline (`deadlines.py`)
 retained/erased/<hash>   which values were destroyed or purged (`restore/erasures.py`)
 config                   the mount's configuration (`secret.MountSettings`), once it has been written
+protected-vault          present under an Azure vault's purge protection (`core/plugin/helpers/azure_vault.py`)
 
 A secret's records change in one batch, so metadata never refers to missing data.
 """
@@ -25,7 +26,9 @@ from holdfast.common import json_worker
 from holdfast.common.kv_paths import missing_secret
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
+from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
 from holdfast.engines.kv import last_access as accesses
+from holdfast.engines.kv.capacity import METADATA_BYTES_MAX
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.deadlines import index_deadline
 from holdfast.engines.kv.resource_policy import check_policy
@@ -48,6 +51,9 @@ DELETED = {"kind": "secret_deleted"}
 DISABLED = {"kind": "version_disabled"}
 """The error details by which gateways recognize a read of a disabled version of a secret."""
 
+PROTECTED = {"kind": "purge_protection"}
+"""Error details for a removal that purge protection forbids."""
+
 
 async def store(ctx: HandlerContext, view: StorageView, before: Secret | None, after: Secret) -> None:
     """Store a secret's metadata if it has changed."""
@@ -59,7 +65,14 @@ async def store(ctx: HandlerContext, view: StorageView, before: Secret | None, a
 
 async def put_metadata(view: StorageView, path: str, before: Secret | None, after: Secret) -> None:
     """Replace a secret's metadata, and update the index of deadlines."""
-    view.put(f"meta/{path}", after.encode())
+    record = after.encode()
+    adds_version = before is not None and after.newest > before.newest
+    if len(record) > METADATA_BYTES_MAX and adds_version and (await read_settings(view)).azure_vault:
+        raise FailedPrecondition(
+            "the secret's metadata is full, and an Azure vault drops no version: remove the tags of old versions, or"
+            " continue under another name"
+        )
+    view.put(f"meta/{path}", record)
     await index_deadline(view, path, before, after)
 
 
@@ -134,7 +147,9 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
 
 
 async def remove(view: StorageView, path: str, secret: Secret, now: datetime) -> None:
-    """Permanently remove a secret and all its records."""
+    """Permanently remove a secret and all its records. Raise FailedPrecondition if an Azure vault protects it."""
+    if not secret.gone(now) and await is_protected_vault(view):
+        raise purge_protected()
     view.delete(f"meta/{path}")
     await index_deadline(view, path, secret, None)
     await record_erasure(view, path, secret.last_written, now)
@@ -270,3 +285,11 @@ def version_data_key(secret: Secret, number: int) -> str:
 def not_found() -> NotFound:
     """Return the error for a secret that does not exist."""
     return missing_secret()
+
+
+def purge_protected() -> FailedPrecondition:
+    """Return the error for a removal that purge protection forbids."""
+    return FailedPrecondition(
+        "the mount has purge protection: nothing can be permanently removed until its recovery window has passed",
+        details=PROTECTED,
+    )

@@ -23,12 +23,13 @@ from holdfast.engines.kv.records import (
     load_for_update,
     not_found,
     purge_index_key,
+    purge_protected,
     read_settings,
     remove,
     store,
 )
 from holdfast.engines.kv.secret import MountSettings
-from holdfast.proto.errors import FailedPrecondition, PermissionDenied
+from holdfast.proto.errors import PermissionDenied
 
 PERIOD_S = 10.0
 
@@ -36,9 +37,6 @@ PURGE_BATCH_SIZE = 50
 
 RECOVERABLE_S = 90 * 86_400
 """The recovery window for a `recoverable` deletion if neither the request nor the mount sets one."""
-
-PROTECTED = {"kind": "purge_protection"}
-"""Error details for a removal that purge protection forbids."""
 
 
 def with_recovery_info(handler: Handler) -> Handler:
@@ -55,9 +53,13 @@ def with_recovery_info(handler: Handler) -> Handler:
 
 
 def recovery_info(settings: MountSettings) -> dict[str, object]:
-    """Return the field `recovery` of a detailed response."""
+    """Return the field `recovery` of a detailed response. `soft_delete` says whether every API's delete is one."""
     days = (settings.recovery_window_s or RECOVERABLE_S) // 86_400
-    return {"recovery_days": days, "purge_protection": settings.purge_protection}
+    return {
+        "recovery_days": days,
+        "purge_protection": settings.purge_protection,
+        "soft_delete": bool(settings.recovery_window_s),
+    }
 
 
 async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
@@ -68,7 +70,9 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
     window_s = ctx.data["recovery_window"]
     if window_s is None or (mount.purge_protection and window_s < mount.recovery_window_s):
         window_s = mount.recovery_window_s or (RECOVERABLE_S if ctx.data["recoverable"] else 0)
-    if window_s < mount.recovery_window_s and not await ctx.allows(Operation.UPDATE, f"purge/{ctx.fields['path']}"):
+    if window_s and mount.azure_vault:
+        window_s = max(window_s, mount.recovery_window_s)
+    if window_s < mount.recovery_window_s and not await _may_purge(ctx):
         if not window_s:
             raise PermissionDenied(
                 "permission denied: skipping the mount's recovery window needs update on purge/<path>"
@@ -113,10 +117,18 @@ async def purge_secret(ctx: HandlerContext, view: StorageView) -> Response:
 async def check_unprotected(view: StorageView) -> None:
     """Raise FailedPrecondition if the mount has purge protection."""
     if (await read_settings(view)).purge_protection:
-        raise FailedPrecondition(
-            "the mount has purge protection: nothing can be permanently removed until its recovery window has passed",
-            details=PROTECTED,
-        )
+        raise purge_protected()
+
+
+async def check_may_destroy(ctx: HandlerContext, view: StorageView) -> None:
+    """Raise unless the request may destroy versions. In an Azure vault, that is a purge."""
+    await check_unprotected(view)
+    if (await read_settings(view)).azure_vault and not await _may_purge(ctx):
+        raise PermissionDenied("permission denied: in an Azure vault, destroying versions needs update on purge/<path>")
+
+
+async def _may_purge(ctx: HandlerContext) -> bool:
+    return await ctx.allows(Operation.UPDATE, f"purge/{ctx.fields['path']}")
 
 
 async def purge_due(context: PeriodicContext, view: StorageView) -> bool:

@@ -43,6 +43,8 @@ def mount_settings(settings: MountSettings) -> dict[str, Any]:
     if settings.recovery_window_s:
         response["recovery_window"] = go_duration(settings.recovery_window_s)
         response["purge_protection"] = settings.purge_protection
+    if settings.azure_vault:
+        response["azure_vault"] = True
     return response
 
 

@@ -1,7 +1,7 @@
 """A secret's metadata and its state transitions, as pure functions that take the time as an argument.
 
 Versions are numbered from 1 without gaps. The newest `max_versions` are retained, as are versions with an explicit
-stage label; each further write permanently drops the oldest.
+stage label; each further write permanently drops the oldest. An Azure vault drops no data, and rejects the write.
 
 Version states: live <-> deleted, and from either -> destroyed, which is final.
 Secret states: live <-> deleted with all its versions -> purged.
@@ -9,13 +9,14 @@ Secret states: live <-> deleted with all its versions -> purged.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from datetime import datetime, timedelta
 
 import msgspec
 
 from holdfast.engines.kv.stages import CURRENT, attach_labels, labels_of, move_label, to_store
 from holdfast.engines.kv.versions import Attributes, Version, hex_id_of, id_of
+from holdfast.proto.errors import FailedPrecondition
 
 MAX_VERSIONS_DEFAULT = 10
 
@@ -32,6 +33,7 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     recovery_window_s: the default recovery window of a deleted secret; 0 disables recovery.
     purge_protection: whether permanent removal is forbidden until the recovery window has expired.
+    azure_vault: see `core/plugin/helpers/azure_vault.py`. Needs feature level 5.
     """
 
     max_versions: int = 0
@@ -39,6 +41,7 @@ class MountSettings(msgspec.Struct, frozen=True, kw_only=True):
     delete_version_after_s: int = 0
     recovery_window_s: int = 0
     purge_protection: bool = False
+    azure_vault: bool = False
     format: int = _FORMAT
 
     def versions_for(self, own: int) -> int:
@@ -207,6 +210,9 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
             labelled = attach_labels(self.labels(), labels if self.versions else {CURRENT, *labels}, number)
         pinned = to_store(labelled, number, versions) if explicit else {}
         dropped = [earlier for earlier in self.versions if earlier < oldest and earlier not in pinned.values()]
+        if mount.azure_vault:
+            dropped = self._make_room(pinned.values())
+            oldest = min(versions.keys() - dropped) if dropped else self.oldest
         for earlier in dropped:
             del versions[earlier]
         changed = self._replace(
@@ -353,6 +359,18 @@ class Secret(msgspec.Struct, frozen=True, kw_only=True):
         if secret.format != _FORMAT:
             raise ValueError(f"the secret's metadata has the unknown format {secret.format}: upgrade this node")
         return secret
+
+    def _make_room(self, pinned: Container[int]) -> list[int]:
+        """Return the destroyed version that a new one replaces at the limit. Raise FailedPrecondition without one."""
+        if len(self.versions) < MAX_VERSIONS_LIMIT:
+            return []
+        destroyed = [number for number, version in self.versions.items() if version.destroyed and number not in pinned]
+        if not destroyed:
+            raise FailedPrecondition(
+                f"the secret has {MAX_VERSIONS_LIMIT:,} versions, and an Azure vault drops none: continue under another"
+                " name or, without purge protection, destroy old versions"
+            )
+        return [min(destroyed)]
 
     def _deletion_after(self, now: datetime, mount: MountSettings) -> datetime | None:
         after_s = mount.lifetime_s_for(self.delete_version_after_s)

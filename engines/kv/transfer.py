@@ -50,7 +50,13 @@ from holdfast.engines.kv.records import (
 from holdfast.engines.kv.resource_policy import load_policy
 from holdfast.engines.kv.rotation.rotators import find_rotator
 from holdfast.engines.kv.rotation.state import Rotation, delete_rotation, load_rotation, save_rotation
-from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, MountSettings, Secret
+from holdfast.engines.kv.secret import (
+    DEFAULT_ATTRIBUTES,
+    MAX_VERSIONS_DEFAULT,
+    MAX_VERSIONS_LIMIT,
+    MountSettings,
+    Secret,
+)
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import (
@@ -374,7 +380,7 @@ class _Transfer:
 
 
 def _max_versions(settings: MountSettings) -> int:
-    return settings.max_versions or MAX_VERSIONS_DEFAULT
+    return MAX_VERSIONS_LIMIT if settings.azure_vault else settings.max_versions or MAX_VERSIONS_DEFAULT
 
 
 def _inherited(own: int, old_default: int, new_default: int) -> int:

@@ -61,5 +61,5 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     if await store.find(view, backup.name) is not None:
         raise AlreadyExists("a key with this name already exists: delete and purge it first")
     await check_restorable(view, backup.key)
-    await store.save(view, backup.name, None, backup.key, backup.secrets)
+    await store.reinstate(view, backup.name, backup.key, backup.secrets)
     return Response(data=await describe_with_rules(view, backup.name, backup.key, backup.key.latest))

@@ -6,7 +6,6 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from holdfast.core.plugin import Field, Operation, OperationSpec, PathSpec, StorageView
-from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
@@ -31,7 +30,9 @@ from holdfast.engines.transit import encrypted_backup as sealed
 from holdfast.engines.transit import import_restore as transfer
 from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
-from holdfast.engines.transit.key_rotation import inspect_key, rotate_due
+from holdfast.engines.transit.attention import CHECKS
+from holdfast.engines.transit.key_rotation import rotate_due
+from holdfast.engines.transit.name_conflicts import RENAME
 from holdfast.engines.transit.presentation import PRESENTATION
 from holdfast.engines.transit.store import DELETED, INVENTORY, KEYS
 
@@ -45,7 +46,7 @@ class TransitEngine:
     period_s = 60.0
     work_folders = ("",)
     inventory = INVENTORY
-    attention = (RecordCheck(f"{KEYS}/", inspect_key),)
+    attention = CHECKS
 
     def __init__(self, hsm: Hsm | None = None) -> None:
         self._hsm = hsm or NoHsm()
@@ -231,7 +232,7 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "recover/{name}",
-        _write_operation(recovery.recover, "Recover the deleted key.", {}),
+        _write_operation(recovery.recover, "Recover the deleted key.", RENAME),
         "Recovers a deleted key.",
         captures=_NAME,
     ),

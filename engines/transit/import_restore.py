@@ -18,7 +18,6 @@ from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Respo
 from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
-from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.transit import backup_format as backup
 from holdfast.engines.transit import effects, store
@@ -41,6 +40,7 @@ from holdfast.engines.transit.key_types import (
 )
 from holdfast.engines.transit.keyring import BackupEvent, Key, Material, Version, check_period
 from holdfast.engines.transit.keys import AUTO_ROTATE, BACKUP, DERIVED, EXPORTABLE, PARAMETER_SET, TYPE
+from holdfast.engines.transit.soft_delete import check_may_destroy
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
 _WRAPPING_TYPE = TYPES["rsa-4096"]
@@ -249,7 +249,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
             field="name",
         )
     if before is not None:
-        await check_unprotected(view)
+        await check_may_destroy(ctx, view, name)
     await check_restorable(view, key)
     key = msgspec.structs.replace(key, restored=BackupEvent(ctx.now, key.latest))
     await store.save(view, name, before, key, secrets)

@@ -8,10 +8,9 @@ from typing import Any
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.helpers.soft_delete import check_unprotected
 from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.times import rfc3339
-from holdfast.engines.transit import store
+from holdfast.engines.transit import soft_delete, store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.encryption import CONTEXT
@@ -162,13 +161,13 @@ async def trim(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     key = await store.load(view, name)
     trimmed = key.trimmed(ctx.data["min_available_version"])
-    await check_unprotected(view)
+    await soft_delete.check_may_destroy(ctx, view, name)
     await store.save(view, name, key, trimmed, {})
     return await _key_response(view, name, trimmed)
 
 
 async def delete(ctx: HandlerContext, view: StorageView) -> Response:
-    """Permanently delete a key and all its versions, if deletion is allowed."""
+    """Delete a key and all its versions, if deletion is allowed. That is permanent, except in an Azure vault."""
     name = ctx.fields["name"]
     key = await store.load(view, name)
     if not key.deletion_allowed:
@@ -176,8 +175,7 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
             "deletion is not allowed for this key, because its ciphertexts would become unreadable: set"
             " deletion_allowed in its configuration first"
         )
-    await check_unprotected(view)
-    store.remove(view, name, key)
+    await soft_delete.remove_or_retain(ctx, view, name, key)
     return Response()
 
 

@@ -12,7 +12,7 @@ PRESENTATION = EnginePresentation(
             " min_encryption_version key_bits kdf derived convergent_encryption convergent_encryption_version"
             " supports_encryption supports_decryption supports_signing supports_derivation imported_key exportable"
             " allow_plaintext_backup deletion_allowed enabled operations tags hsm separate_cbc_key recovery_days"
-            " purge_protection key_info"
+            " purge_protection soft_delete key_info"
         ),
         *unmasked("auto_rotate_period", Format.DURATION),
         *unmasked("created updated not_before expires deleted purged", Format.UNIX_TIME),

@@ -11,18 +11,19 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView
+from holdfast.core.plugin import MALFORMED, HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.bad_records import isolated, undecodable
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
-from holdfast.core.plugin.helpers.soft_delete import rules
+from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.keyring import Key
+from holdfast.engines.transit.name_conflicts import REPAIR, check_repair, store_renamed
 from holdfast.engines.transit.store import DELETED
 from holdfast.engines.transit.version_response import describe_version
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound, PermissionDenied
 
 PURGE = "purge"
 PURGES_PER_RUN = 100
@@ -41,7 +42,14 @@ class DeletedKey(msgspec.Struct, frozen=True, kw_only=True):
 
 async def describe_with_rules(view: StorageView, name: str, key: Key, number: int) -> dict[str, Any]:
     """Describe a key version with its attributes and the mount's recovery window and purge protection."""
-    return describe_version(name, key, number) | (await rules(view)).to_response()
+    return describe_version(name, key, number) | await describe_rules(view, key)
+
+
+async def describe_rules(view: StorageView, key: Key | None) -> dict[str, Any]:
+    """Describe the recovery of a key, or of a new one. `soft_delete` says whether every API's delete is one."""
+    settings = await rules(view)
+    is_soft = settings.azure_vault or settings.purge_protection or key is None or not key.deletion_allowed
+    return settings.to_response() | {"soft_delete": is_soft}
 
 
 async def is_protected(ctx: HandlerContext, key: Key, effect: Effect) -> bool:
@@ -64,15 +72,38 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
             "deletion is not allowed for this key: set deletion_allowed at keys/<name>/config, or use a policy whose"
             " rule names versions/ instead of matching it with a wildcard"
         )
-    await store.check_name_available(view, name)
+    return Response(data=await _describe_deleted(view, name, await _retain(ctx, view, name, key)))
+
+
+async def remove_or_retain(ctx: HandlerContext, view: StorageView, name: str, key: Key) -> None:
+    """Delete a key permanently or, in an Azure vault, with the recovery window."""
+    if (await rules(view)).azure_vault:
+        await _retain(ctx, view, name, key)
+        return
+    await store.remove(view, name, key)
+    if (namesake := await _find(view, name)) is not None:
+        await _postpone_purge(view, name, namesake, ctx.now)
+
+
+async def check_may_destroy(ctx: HandlerContext, view: StorageView, name: str) -> None:
+    """Raise unless the request may destroy versions of a key. In an Azure vault, that is a purge."""
+    await check_unprotected(view)
+    if (await rules(view)).azure_vault and not await ctx.allows(Operation.DELETE, f"deleted/{name}"):
+        raise PermissionDenied(
+            "permission denied: in an Azure vault, destroying versions needs delete on deleted/<name>"
+        )
+
+
+async def _retain(ctx: HandlerContext, view: StorageView, name: str, key: Key) -> DeletedKey:
+    if await _find(view, name) is not None:
+        raise AlreadyExists(f"a deleted key has this name too: {REPAIR}")
     deletion_rules = await rules(view)
     deleted = DeletedKey(
         key=key, deleted=ctx.now, purged=deletion_rules.purged(ctx.now), protected=deletion_rules.purge_protection
     )
     store.remove_metadata(view, name, key)
-    view.put(f"{DELETED}/{name}", msgspec.msgpack.encode(deleted))
-    view.put(_purge_index_path(name, deleted), b"")
-    return Response(data=await _describe_deleted(view, name, deleted))
+    _put_records(view, name, deleted)
+    return deleted
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
@@ -92,21 +123,29 @@ async def list_deleted(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
-    """Recover a soft-deleted key."""
+    """Recover a soft-deleted key. If a live key has its name, one of the two gets a new name."""
     name = ctx.fields["name"]
     deleted = await _load(view, name)
-    if await store.find(view, name) is not None:
-        raise AlreadyExists("another key with this name exists: delete that key first")
+    live = await store.find(view, name)
+    await check_repair(ctx, view, live)
     _delete_records(view, name, deleted)
-    await store.save(view, name, None, deleted.key, {})
-    return Response(data=await describe_with_rules(view, name, deleted.key, deleted.key.latest))
+    key = deleted.key
+    if live is not None and ctx.data["rename_live"]:
+        store.remove_metadata(view, name, live)
+        await store_renamed(ctx, view, ctx.data["rename_live"], live)
+    if ctx.data["rename_deleted"]:
+        name = ctx.data["rename_deleted"]
+        key = await store_renamed(ctx, view, name, key)
+    else:
+        await store.reinstate(view, name, key, {})
+    return Response(data=await describe_with_rules(view, name, key, key.latest))
 
 
 async def purge(ctx: HandlerContext, view: StorageView) -> Response:
     """Permanently remove a soft-deleted key."""
     name = ctx.fields["name"]
     deleted = await _load(view, name)
-    if deleted.protected:
+    if (await rules(view)).protects(deleted.protected):
         raise FailedPrecondition(
             "this key is under purge protection: it is removed when its recovery window has passed"
         )
@@ -129,11 +168,26 @@ async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
                 if (record := await _find(view, name)) is not None and record.purged <= context.now:
                     overdue[name] = record
         for name, deleted in overdue.items():
+            if await view.get(f"{store.KEYS}/{name}") is not None:
+                await _postpone_purge(view, name, deleted, context.now)
+                continue
             _remove(view, name, deleted)
             context.audit(effects.DELETE, {"name": name})
         if overdue:
             return True
     return False
+
+
+async def _postpone_purge(view: StorageView, name: str, deleted: DeletedKey, now: datetime) -> None:
+    """Restart the recovery window of a key that could not be recovered, because a live key had its name."""
+    purged = max(deleted.purged, (await rules(view)).purged(now))
+    _delete_records(view, name, deleted)
+    _put_records(view, name, msgspec.structs.replace(deleted, purged=purged))
+
+
+def _put_records(view: StorageView, name: str, deleted: DeletedKey) -> None:
+    view.put(f"{DELETED}/{name}", msgspec.msgpack.encode(deleted))
+    view.put(_purge_index_path(name, deleted), b"")
 
 
 def _remove(view: StorageView, name: str, deleted: DeletedKey) -> None:
@@ -153,7 +207,15 @@ def _purge_index_path(name: str, deleted: DeletedKey) -> str:
 async def _describe_deleted(view: StorageView, name: str, deleted: DeletedKey) -> dict[str, Any]:
     times = {"deleted": unix_s(deleted.deleted), "purged": unix_s(deleted.purged)}
     data = await describe_with_rules(view, name, deleted.key, deleted.key.latest)
-    return data | times | {"purge_protection": deleted.protected}
+    return (
+        data
+        | times
+        | {
+            "purge_protection": (await rules(view)).protects(deleted.protected),
+            "recovery_days": (deleted.purged - deleted.deleted).days,
+            "soft_delete": True,
+        }
+    )
 
 
 async def _load(view: StorageView, name: str) -> DeletedKey:

@@ -24,6 +24,7 @@ from holdfast.core.plugin import MALFORMED, StorageView, records
 from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
+from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.transit.keyring import Key, Material
@@ -118,8 +119,31 @@ async def check_name_available(view: StorageView, name: str) -> None:
 async def save(view: StorageView, name: str, before: Key | None, after: Key, secrets: Mapping[int, Material]) -> None:
     """Store an updated key and the material of its new versions, and delete the material of removed versions.
 
-    Raises AlreadyExists for a new key with the name of a soft-deleted one.
+    Raises AlreadyExists for a new key with the name of a soft-deleted one, and FailedPrecondition for a change that
+    an Azure vault forbids.
     """
+    kept = before if before is not None and before.id == after.id else None
+    if _ways_out(after) - _ways_out(kept) and (await rules(view)).azure_vault:
+        raise FailedPrecondition(
+            "the keys of an Azure vault cannot be made exportable, or restored from a plaintext backup: use"
+            " sealed-backup/<name>, or another transit mount"
+        )
+    if before is not None and (kept is None or before.versions.keys() - after.versions.keys()):
+        await check_unprotected(view)
+    await _write(view, name, before, after, secrets)
+
+
+async def reinstate(view: StorageView, name: str, key: Key, secrets: Mapping[int, Material]) -> None:
+    """Store a key that this mount has had before, with the settings that it had. Raises AlreadyExists."""
+    await _write(view, name, None, key, secrets)
+
+
+def _ways_out(key: Key | None) -> set[str]:
+    """Return the enabled settings that let a key's material leave the mount."""
+    return {name for name in ("exportable", "allow_plaintext_backup") if key is not None and getattr(key, name)}
+
+
+async def _write(view: StorageView, name: str, before: Key | None, after: Key, secrets: Mapping[int, Material]) -> None:
     if before is None:
         await check_name_available(view, name)
     if after != before:
@@ -137,14 +161,15 @@ async def save(view: StorageView, name: str, before: Key | None, after: Key, sec
     _schedule(view, name, before, after)
 
 
-def remove(view: StorageView, name: str, key: Key) -> None:
-    """Delete a key's record and its material."""
+async def remove(view: StorageView, name: str, key: Key) -> None:
+    """Delete a key's record and its material. Raises FailedPrecondition under purge protection."""
+    await check_unprotected(view)
     remove_metadata(view, name, key)
     remove_material(view, key)
 
 
 def remove_metadata(view: StorageView, name: str, key: Key) -> None:
-    """Delete a key's record but retain its material, so that `save` can restore the key."""
+    """Delete a key's record but retain its material, so that `reinstate` can restore the key."""
     view.delete(f"{KEYS}/{name}")
     _schedule(view, name, key, None)
 

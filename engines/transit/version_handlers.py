@@ -8,7 +8,6 @@ from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Respo
 from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
-from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import PAGING, Limit, names_in, paced
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.hsm import create_version as make_in_hsm
@@ -17,7 +16,7 @@ from holdfast.engines.transit.key_rotation import rotate
 from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, Family, KeyType, read_private
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE
-from holdfast.engines.transit.soft_delete import describe_with_rules, is_protected
+from holdfast.engines.transit.soft_delete import describe_rules, describe_with_rules, is_protected
 from holdfast.engines.transit.version_response import number_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -71,7 +70,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     if before is not None and before.in_hsm is not in_hsm:
         raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
     if in_hsm:
-        deletion_rules = (await rules(view)).to_response()
+        deletion_rules = await describe_rules(view, before)
         if supplied_key is None:
             return await make_in_hsm(
                 hsm, ctx, view, before, kind, lambda key: _apply_attributes(ctx, key), deletion_rules

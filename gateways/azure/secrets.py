@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Any
 
 import msgspec
 
 from holdfast.core.request import Operation
+from holdfast.engines.kv.records import DELETED
 from holdfast.gateways.azure.certificates import as_secret
 from holdfast.gateways.azure.managed import check_own, in_certificates, page_with_certificates, versions_of_certificate
+from holdfast.gateways.azure.recovery import recovery_attributes
 from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.times import from_unix, to_unix
 from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.gateways.common.accesses import ACCESSED
-from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
@@ -132,7 +135,9 @@ async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
     data = {"details": True, ACCESSED: True, "version_id": version or None}
     try:
         response = await vault.send(Operation.READ, f"{vault.places.secrets}/data/{name}", data)
-    except (NotFound, PermissionDenied) as error:
+    except (NotFound, PermissionDenied, FailedPrecondition) as error:
+        if isinstance(error, FailedPrecondition) and error.details.get("kind") != DELETED["kind"]:
+            raise
         try:
             return await as_secret(vault, name, version)
         except (NotFound, PermissionDenied):
@@ -158,9 +163,9 @@ async def _versions(vault: Vault, name: str) -> AzureResponse:
         raise InvalidArgument(
             "$skiptoken is invalid: send the one from the previous page, unchanged", field="$skiptoken"
         )
-    page = [
-        version for version in metadata["versions"] if version["version"] > int(after[:9]) and _is_readable(version)
-    ][:limit]
+    page = [version for version in metadata["versions"] if version["version"] > int(after[:9]) and _has_value(version)][
+        :limit
+    ]
     return vault.page(
         (_bundle(vault, name, version) for version in page),
         "" if is_last(len(page), limit) else str(page[-1]["version"]),
@@ -181,7 +186,11 @@ async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
         }
         response = await list_or_empty(vault, f"{vault.places.secrets}/metadata", data)
         show = _deleted if deleted else _item
-        items = [show(vault, secret["name"], secret) for secret in response.get("secrets", ()) if secret["current"]]
+        items = [
+            show(vault, secret["name"], secret)
+            for secret in response.get("secrets", ())
+            if secret["current"] and (deleted or _has_value(secret["current"]))
+        ]
         last = response.get("next", "")
     return vault.page(items, last) if deleted else await page_with_certificates(vault, "secrets", items, last)
 
@@ -192,8 +201,11 @@ def _item(vault: Vault, name: str, secret: dict[str, Any]) -> dict[str, Any]:
 
 
 def _deleted(vault: Vault, name: str, secret: dict[str, Any]) -> dict[str, Any]:
+    bundle = _bundle(vault, name, _current(secret))
+    window = datetime.fromisoformat(secret["purge_time"]) - datetime.fromisoformat(secret["deleted_time"])
+    bundle["attributes"] |= recovery_attributes(vault.recovery | {"soft_delete": True, "recovery_days": window.days})
     return {
-        **_bundle(vault, name, _current(secret)),
+        **bundle,
         "recoveryId": vault.url("deletedsecrets", name),
         "deletedDate": to_unix(secret["deleted_time"]),
         "scheduledPurgeDate": to_unix(secret["purge_time"]),
@@ -204,7 +216,7 @@ def _current(secret: dict[str, Any]) -> dict[str, Any]:
     """Return the current version from a secret's metadata or from a list item."""
     versions = [secret["current"]] if "current" in secret else secret["versions"]
     current: dict[str, Any] | None = next(
-        (version for version in versions if version["version"] == secret["current_version"]), None
+        (version for version in versions if version and version["version"] == secret["current_version"]), None
     )
     if current is None:
         raise _not_found()
@@ -219,8 +231,7 @@ def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
         "exp": to_unix(version["expires"]),
         "created": to_unix(version["created_time"]),
         "updated": to_unix(version["updated_time"]),
-        "recoveryLevel": "Recoverable" if vault.recovery["purge_protection"] else "Recoverable+Purgeable",
-        "recoverableDays": vault.recovery["recovery_days"],
+        **recovery_attributes(vault.recovery),
     }
     bundle = {
         "id": vault.url("secrets", name, version["hex_id"]),
@@ -230,8 +241,9 @@ def _bundle(vault: Vault, name: str, version: dict[str, Any]) -> dict[str, Any]:
     return bundle | ({"contentType": version["content_type"]} if version["content_type"] else {})
 
 
-def _is_readable(version: dict[str, Any]) -> bool:
-    return not version["destroyed"] and not version["deletion_time"]
+def _has_value(version: dict[str, Any]) -> bool:
+    """Return whether a version is neither deleted nor destroyed. A node of 0.5.0 does not send `has_value`."""
+    return bool(version.get("has_value", not version["destroyed"] and not version["deletion_time"]))
 
 
 def _not_found() -> NotFound:

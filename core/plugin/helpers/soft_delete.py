@@ -8,6 +8,7 @@ import msgspec
 
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.fields import Boolean, Integer
+from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT, change_settings
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.decoding import decode_record
@@ -20,6 +21,7 @@ _FIELDS = {
         "The number of days for which a soft-deleted object can be recovered.", minimum=DAYS_MIN, maximum=DAYS_MAX
     ),
     "purge_protection": Boolean("Forbid purging before the recovery period ends. Cannot be turned off again."),
+    "azure_vault": AZURE_VAULT,
 }
 
 
@@ -29,6 +31,12 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
     format: int = 1
     days: int = DAYS_MAX
     purge_protection: bool = False
+    azure_vault: bool = False
+    """See `azure_vault.py`. Needs feature level 5."""
+
+    def protects(self, was_protected: bool) -> bool:  # noqa: FBT001  (a stored field)
+        """Return whether purge protection covers a deleted object. In a vault, it also covers earlier deletions."""
+        return was_protected or (self.azure_vault and self.purge_protection)
 
     def purged(self, deleted: datetime) -> datetime:
         """Return when an object deleted at this time is permanently removed."""
@@ -41,7 +49,7 @@ class Rules(msgspec.Struct, frozen=True, kw_only=True):
 
 async def rules(view: StorageView) -> Rules:
     """Return the mount's soft delete settings."""
-    return await view.parsed(PATH, _parse)
+    return await view.parsed(PATH, decode_rules)
 
 
 async def check_unprotected(view: StorageView) -> None:
@@ -53,7 +61,8 @@ async def check_unprotected(view: StorageView) -> None:
 async def _read(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001  (the contract's form)
     """Return the mount's soft delete settings."""
     settings = await rules(view)
-    return Response(data={"days": settings.days, "purge_protection": settings.purge_protection})
+    data = {"days": settings.days, "purge_protection": settings.purge_protection}
+    return Response(data=data | ({"azure_vault": True} if settings.azure_vault else {}))
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
@@ -62,12 +71,18 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     days, protects = ctx.data["days"], ctx.data["purge_protection"]
     if before.purge_protection and (protects is False or (days or before.days) < before.days):
         raise FailedPrecondition("purge protection cannot be turned off, and its recovery period cannot be shortened")
-    changed = Rules(days=days or before.days, purge_protection=before.purge_protection or bool(protects))
+    changed = Rules(
+        days=days or before.days,
+        purge_protection=before.purge_protection or bool(protects),
+        azure_vault=before.azure_vault if ctx.data["azure_vault"] is None else ctx.data["azure_vault"],
+    )
+    await change_settings(ctx, view, before, changed)
     view.put(PATH, msgspec.msgpack.encode(changed))
     return await _read(ctx, view)
 
 
-def _parse(record: bytes | None) -> Rules:
+def decode_rules(record: bytes | None) -> Rules:
+    """Parse a mount's soft delete settings. Raise BadRecord if they are malformed."""
     return decode_record(record, Rules, "a mount's soft delete settings") or Rules()
 
 

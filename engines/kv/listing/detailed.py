@@ -75,7 +75,10 @@ class DetailedLister(Lister):
                     "rotation": await rotation_status(ctx, view, secret),
                     "accessed": await last_access_date(view, secret),
                 }
-                secrets.append({"name": name, **details_in_list(secret), **status})
+                details = details_in_list(secret)
+                if secret.current:
+                    details["current"]["has_value"] = secret.readable(secret.current, ctx.now)
+                secrets.append({"name": name, **details, **status})
         return Response(data={"keys": [secret["name"] for secret in secrets], "secrets": secrets, "next": cursor})
 
     async def _bounded_page(self, ctx: HandlerContext, view: StorageView) -> tuple[list[str], str]:

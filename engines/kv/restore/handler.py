@@ -277,5 +277,6 @@ async def _config_parameters(mount: KvMount) -> dict[str, Any]:
         "delete_version_after": settings.delete_version_after_s,
         "recovery_window": settings.recovery_window_s,
         "purge_protection": settings.purge_protection,
+        "azure_vault": settings.azure_vault,
     }
     return {name: value for name, value in parameters.items() if value}

@@ -20,6 +20,7 @@ from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.server.replication.unsent import credentials, revocations, tables
+from holdfast.server.replication.unsent.azure_vault import keep_vault_settings
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
@@ -188,7 +189,11 @@ class Catalog:
         return _require(plan, "mount", present=mount is not None)
 
     async def _plan_engine(self, scope: Scope, uuid: str, planner: Planner, txn: Transaction) -> Plan | None:
-        return _require(await planner(txn), "mount", present=await _present_mount(txn, scope, uuid) is not None)
+        mount = await _present_mount(txn, scope, uuid)
+        plan = await planner(txn)
+        if mount is not None and plan is not None:
+            plan = await keep_vault_settings(plan, txn, scope, mount)
+        return _require(plan, "mount", present=mount is not None)
 
     async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:
         return _require(await planner(txn), "namespace", present=await txn.get(scope.shared(MOUNTS_NAME)) is not None)

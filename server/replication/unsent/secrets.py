@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from holdfast.core.mounts.scope import RETAINED
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
 from holdfast.engines.kv import records
 from holdfast.engines.kv.attribution import with_actors_from
 from holdfast.engines.kv.contents import Content, Form
@@ -95,6 +96,12 @@ class RetainedSecret:
 
     async def plan(self, txn: Transaction, now: datetime, *, versioned: bool) -> Plan | None:
         """Plan how to re-apply the secret at the primary. versioned: whether its mount is KV version 2 at present."""
+        try:
+            return await self._plan(txn, now, versioned=versioned)
+        except FailedPrecondition as error:  # an Azure vault's purge protection or version limit
+            return Plan("delete" if self.record is None else "write", blocked=error.message)
+
+    async def _plan(self, txn: Transaction, now: datetime, *, versioned: bool) -> Plan | None:
         view, record, ours = txn.view(self.mount), self.record, self.metadata
         present_record = await view.get(META + self.name)
         if record == present_record:
@@ -121,6 +128,8 @@ class RetainedSecret:
             await copy_erasure(lambda path: self.retained.value(self.mount + path), planned, self.name)
             after = records.decode_secret(await planned.get(META + self.name))
             await index_deadline(planned, self.name, present, after)
+            if present is not None and _destroys_versions(plan, present, now) and await is_protected_vault(view):
+                raise records.purge_protected()
         plan.writes = {self.mount + path: value for path, value in plan.writes.items()}
         return plan
 
@@ -220,6 +229,11 @@ def belongs_to_a_secret(path: str, owners: set[str], *, deleted: bool) -> bool:
     if folder in ("policy", "rotation"):  # these can also change without the metadata
         return deleted or rest in owners
     return folder in ("meta", "versions", "accessed", records.PURGE, RETAINED) or DEADLINES.owns(path)
+
+
+def _destroys_versions(plan: Plan, secret: Secret, now: datetime) -> bool:
+    paths = (records.version_data_key(secret, number) for number in secret.stored_versions())
+    return not secret.gone(now) and any(plan.writes.get(path, b"") is None for path in paths)
 
 
 def _modified(secret: Secret) -> datetime:

@@ -9,6 +9,7 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.core.mounts.purge_protection import PROTECTED, is_mount_protected, is_namespace_protected
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Mount, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespace, Namespaces, stored_namespaces
@@ -54,6 +55,8 @@ async def plan_mount(retained: Retained, scope: Scope, table: MountTable, uuid: 
         if retained.since_promotion(datetime.fromisoformat(present[1].created)):
             return None
         plan = Plan("delete", "disabling it deletes all its data, including what the primary has written since")
+        if await is_mount_protected(txn, scope, present[1]):
+            plan.blocked = PROTECTED
         dropping = (*dropping, present[1].records(scope))
     else:
         path, mount = ours
@@ -90,6 +93,8 @@ async def plan_namespace(retained: Retained, scope: Scope, ours: Namespace | Non
         others = {path: namespace for path, namespace in table.by_path.items() if path != scope.path}
         if any(path.startswith(scope.path) for path in others):
             plan.blocked = "it contains namespaces at the primary: delete them first"
+        elif await is_namespace_protected(txn, scope):
+            plan.blocked = PROTECTED
         plan.put(TABLE_PATH, Namespaces(others, (*table.dropping, *scope.everything)).encode())
         return plan
     mounts = retained.value(scope.shared(MOUNTS_NAME))

@@ -246,8 +246,7 @@ async def test_rotation_policy_without_period_is_rejected() -> None:
 async def test_secret_responses_include_recovery_level() -> None:
     node = await CoreNode().bootstrap()
     for protected, level, days in ((False, "Recoverable+Purgeable", 90), (True, "Recoverable", 30)):
-        if protected:
-            await node.ask("update", "secret/config", {"recovery_window": "30d", "purge_protection": True})
+        await node.ask("update", "secret/config", {"recovery_window": f"{days}d", "purge_protection": protected})
         answers = [
             await told(node, *asked)
             for asked in (

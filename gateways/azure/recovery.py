@@ -1,0 +1,14 @@
+"""The attributes with which Azure's API says whether a deletion can be undone."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+
+def recovery_attributes(rules: Mapping[str, Any]) -> dict[str, Any]:
+    """Translate an engine's recovery settings. An object that any API's delete removes at once is only `Purgeable`."""
+    if not rules.get("soft_delete", True):  # a node of 0.5.0 does not send it
+        return {"recoveryLevel": "Purgeable", "recoverableDays": 0}
+    level = "Recoverable" if rules["purge_protection"] else "Recoverable+Purgeable"
+    return {"recoveryLevel": level, "recoverableDays": rules["recovery_days"]}
