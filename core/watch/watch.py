@@ -13,6 +13,7 @@ from holdfast.core.shares.budget import current_account
 from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.core.watch.inputs import Inputs
 from holdfast.core.watch.messages import Heartbeat, Message, Resynchronize
+from holdfast.core.watch.requests import WatchRequests
 from holdfast.core.watch.subject import Access
 from holdfast.proto.errors import HoldfastError, Overloaded
 
@@ -51,7 +52,7 @@ class Watch:
         waiting_max: int = WAITING_MAX,
         screen: Callable[[Watch, Message], Awaitable[Message | None]] | None = None,
     ) -> None:
-        self.requests = requests
+        self.requests = WatchRequests(requests)
         self.began_s = began_s
         self.heartbeat_s = heartbeat_s
         self.next_heartbeat_s = began_s
@@ -102,13 +103,16 @@ class Watch:
             self._counted_messages = _MESSAGES_PER_CHARGE
 
     def set_accesses(self, accesses: Sequence[Access]) -> None:
-        """Replace the authorization of each request, and keep one copy of equal inputs."""
+        """Replace the authorization of each request, and keep one copy of equal inputs and prefixes."""
         distinct: list[Inputs] = []
+        prefixes: dict[str, str] = {}
         shared = []
         for access in accesses:
             if access.inputs not in distinct:
                 distinct.append(access.inputs)
-            shared.append(msgspec.structs.replace(access, inputs=distinct[distinct.index(access.inputs)]))
+            inputs = distinct[distinct.index(access.inputs)]
+            prefix = prefixes.setdefault(access.view_prefix, access.view_prefix)
+            shared.append(msgspec.structs.replace(access, inputs=inputs, view_prefix=prefix))
         self.accesses = shared
         self.inputs = distinct
 

@@ -205,6 +205,7 @@ class Watches:
         # One read barrier covers all the authorizations, so they can use the local state.
         requests = [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests]
         watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s, screen=self._screen)
+        del requests  # the watch has a smaller copy
         self._watches[watch] = None
         try:
             self._shares.push(await watch.reserve_memory(), watch)
