@@ -10,7 +10,8 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, TypeVar
 
-from holdfast.common.content_digest import changed_fields, content_digest, is_same
+from holdfast.common.content_digest import changed_fields, content_digest
+from holdfast.common.migration.comparison import Schema
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount
 from holdfast.core.plugin import StorageView
@@ -42,6 +43,8 @@ class Run:
     """Whether an earlier run has written to Vault."""
     has_begun: bool = False
     """Whether this or an earlier pass may have written to Vault."""
+    is_older_copy: bool = False
+    """Whether Vault may be older than the import's snapshot, so that its differences are no changes to keep."""
     identifiers: dict[str, str] = field(default_factory=dict)
     """Vault's ID or accessor for each of Holdfast's that differs."""
     denied: set[str] = field(default_factory=set)
@@ -174,6 +177,30 @@ class Area:
         """Return what the manifest records about an object, such as its digest, or None if it was not imported."""
         return None if self.imported_path is None else self.run.baseline.objects.get(self.imported_path + path)
 
+    def keeps_vault_value(self, kind: str, name: str, fields: Iterable[str] = ()) -> bool:
+        """Return whether a difference stays that is not from a change in Holdfast, and note it if so."""
+        if self.run.is_older_copy:
+            return False
+        listed = ", ".join(sorted(fields))
+        difference = f"has other values of {listed}" if listed else "has changed or deleted it"
+        self.add(Severity.NOTE, kind, name, f"Vault {difference}, which stays so: Holdfast has what was imported")
+        return True
+
+    def keeps_unchanged(self, kind: str, name: str, digests: str | None, ours: Mapping[str, Any] | None) -> bool:
+        """Like `keeps_vault_value`, for a whole object that Holdfast may have changed or deleted (None)."""
+        if not digests or ours is None or changed_fields(digests, ours):
+            return False
+        return self.keeps_vault_value(kind, name)
+
+    def merge(
+        self, kind: str, name: str, digests: str | None, ours: Mapping[str, Any], current: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        """Return Holdfast's fields, with Vault's value for each that Holdfast has not changed since the import."""
+        kept = find_differences(ours, current).difference(changed_fields(digests, ours) if digests else ours)
+        if kept and self.keeps_vault_value(kind, name, kept):
+            return {**ours, **{key: current.get(key) for key in kept}}
+        return dict(ours)
+
     def may_overwrite(self, kind: str, name: str, path: str, current: Any) -> bool:
         """Return whether Vault's value may be replaced or deleted. current: that value, or None if there is none."""
         if self.imported_detail(path) == (None if current is None else content_digest(current)):
@@ -198,7 +225,7 @@ class Area:
         self, kind: str, name: str, digests: str | None, wanted: Mapping[str, Any], current: Mapping[str, Any]
     ) -> bool:
         """Return whether fields may be written: each is as imported or as wanted. digests: those of the manifest."""
-        differing = {key: current.get(key) for key, value in wanted.items() if not is_same(value, current.get(key))}
+        differing = {key: current.get(key) for key in find_differences(wanted, current)}
         return self.may_discard(kind, name, changed_fields(digests or "{}", differing))
 
     def may_replace(
@@ -261,6 +288,11 @@ class Area:
             yield
         except Rejected as error:
             self.add(Severity.FAILED, kind, name, str(error))
+
+
+def find_differences(wanted: Mapping[str, Any], current: Mapping[str, Any]) -> set[str]:
+    """Return the fields of `wanted` that have another value in Vault, which may omit an empty one."""
+    return Schema().find_differences(wanted, {**dict.fromkeys(wanted), **current})
 
 
 async def for_each(items: Iterable[T], carry: Callable[[T], Awaitable[None]]) -> None:

@@ -8,9 +8,9 @@ import ssl
 from holdfast.auth.approle import records as approle
 from holdfast.common.content_digest import changed_fields, is_same
 from holdfast.engines.ssh import keys as ssh_keys
-from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.area import Area, find_differences
 from holdfast.server.rollback.objects import Data, Unenforceable, read_optional
-from holdfast.server.rollback.report import Severity
+from holdfast.server.rollback.report import Change, Severity
 from holdfast.server.rollback.secret_ids import carry_secret_ids
 
 _TOTP_SETTINGS = {**{name: name for name in ("issuer", "account_name", "algorithm", "digits")}, "period": "period_s"}
@@ -29,6 +29,8 @@ async def carry_ssh(area: Area) -> None:
             return
         digests = area.imported_detail("ca")
         wanted = {"public_key": ours["written"] or f"{ours['public']}\n"} if ours else None
+        if area.keeps_unchanged("SSH CA", "config/ca", digests, wanted):
+            return
         is_resumed = not current and area.run.has_begun and changed_fields(digests or "{}", wanted or {})
         present = {"public_key": current} if current else None
         if not (is_resumed or area.may_replace("SSH CA", "config/ca", digests, wanted, present)):
@@ -46,21 +48,31 @@ async def carry_totp(area: Area) -> None:
     for name in sorted({*await area.records("keys"), *area.imported("keys/")}):
         path = f"keys/{name}"
         with area.carrying("TOTP key", path):
-            key, current, digests = await area.record(path), await area.read_vault(path), area.imported_detail(path)
-            wanted = {field: key[stored] for field, stored in _TOTP_SETTINGS.items()} if key else None
-            if current and area.was_left_out(name):
-                area.report_left_out("TOTP key", path)
-            elif not area.may_replace("TOTP key", path, digests, wanted, current):
-                continue
-            elif wanted:
-                secret = base64.b32encode(key["secret"]).decode()
-                hidden = {"key": secret.rstrip("="), "skew": key["skew"]}
-                if not is_same(wanted, current) or changed_fields(digests or "{}", hidden):
-                    area.changed("update" if current else "create", "TOTP key", path)
-                    await area.write(path, wanted | hidden | {"key": secret}, secret=True)
-            elif current:
-                area.changed("delete", "TOTP key", path)
-                await area.delete(path)
+            await _carry_totp_key(area, name, path)
+
+
+async def _carry_totp_key(area: Area, name: str, path: str) -> None:
+    key = await area.record(path)
+    current = await area.read_vault(path)
+    digests = area.imported_detail(path)
+    if current and area.was_left_out(name):
+        area.report_left_out("TOTP key", path)
+        return
+    if not key:
+        if current and area.may_replace("TOTP key", path, digests, None, current):
+            area.changed("delete", "TOTP key", path)
+            await area.delete(path)
+        return
+    wanted = {field: key[stored] for field, stored in _TOTP_SETTINGS.items()}
+    secret = base64.b32encode(key["secret"]).decode()
+    hidden = {"key": secret.rstrip("="), "skew": key["skew"]}
+    if current and not find_differences(wanted, current) and not changed_fields(digests or "{}", hidden):
+        return
+    if area.keeps_unchanged("TOTP key", path, digests, wanted | hidden):  # its settings belong to its secret
+        return
+    if area.may_replace("TOTP key", path, digests, wanted, current):
+        area.changed("update" if current else "create", "TOTP key", path)
+        await area.write(path, wanted | hidden | {"key": secret}, secret=True)
 
 
 async def carry_rabbitmq(area: Area) -> None:
@@ -107,7 +119,7 @@ async def carry_crls(area: Area) -> None:
             if ours.get("serials_only"):
                 if not (current and area.was_imported(path)):
                     raise Unenforceable(f"only the serial numbers of {path} are known, and Vault needs the CRL")
-            elif not area.may_replace("CRL", path, area.imported_detail(path), wanted, _crl_fields(current)):
+            elif not _may_replace_crl(area, path, wanted, _crl_fields(current)):
                 continue
             elif not ours:
                 if current is not None:
@@ -118,6 +130,13 @@ async def carry_crls(area: Area) -> None:
                 pem = ssl.DER_cert_to_PEM_cert(await area.view().get(f"revoked/{name}") or b"")
                 crl = {"crl": pem.replace("CERTIFICATE", "X509 CRL")}
                 await area.write(path, {"url": ours["url"]} if ours.get("url") else crl)
+
+
+def _may_replace_crl(area: Area, path: str, wanted: Data | None, current: Data | None) -> bool:
+    digests = area.imported_detail(path)
+    if current and not is_same(wanted, current) and area.keeps_unchanged("CRL", path, digests, wanted):
+        return False
+    return area.may_replace("CRL", path, digests, wanted, current)
 
 
 def _crl_fields(read: Data | None) -> Data | None:
@@ -138,12 +157,20 @@ async def carry_approle(area: Area) -> None:
             current = await area.read_vault(f"{path}/role-id")
             if current is not None and area.was_left_out(name) and not area.was_imported(path):
                 continue
-            if current is not None and current["role_id"] != role.role_id:
+            if current is not None and current["role_id"] != role.role_id and not await _keeps_id(area, path, role):
                 if not await _may_set_id(area, path, role, current):
                     continue
                 area.changed("update", "role ID", path)
                 await area.write(f"{path}/role-id", {"role_id": role.role_id}, secret=True)
             await carry_secret_ids(area, name, role, exists=current is not None)
+
+
+async def _keeps_id(area: Area, path: str, role: approle.Role) -> bool:
+    """Return whether Vault's other role ID stays. That of a changed role may be from the rollback's own creation."""
+    if Change("create", "role", area.path + path) in area.run.report.changes:
+        return False
+    ours = {**(await area.read_holdfast(path) or {}), "role_id": role.role_id}
+    return area.keeps_unchanged("role ID", path, area.imported_detail(path), ours)
 
 
 async def _may_set_id(area: Area, path: str, role: approle.Role, current: Data) -> bool:

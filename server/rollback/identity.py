@@ -13,7 +13,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.factors import factor_path
 from holdfast.core.identity.mfa.settings import settings_of
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
-from holdfast.server.rollback.area import Area, for_each
+from holdfast.server.rollback.area import Area, find_differences, for_each
 from holdfast.server.rollback.kinds import MFA_ENFORCEMENTS, MFA_METHODS
 from holdfast.server.rollback.objects import Data, carry_object, read_optional
 from holdfast.server.rollback.report import Severity
@@ -75,7 +75,7 @@ async def _release(area: Area, owner: Entity | Group) -> None:
     kind = "entity" if isinstance(owner, Entity) else "group"
     if not area.was_imported(path := f"{kind}/id/{owner.id}"):
         return
-    aliases = owner.aliases if isinstance(owner, Entity) else filter(None, [owner.alias])
+    aliases = owner.aliases if isinstance(owner, Entity) else tuple(filter(None, [owner.alias]))
     wanted = {(area.run.translate(alias.mount_accessor), alias.name) for alias in aliases}
     with area.carrying(kind, owner.name):
         current = await area.read_vault(path) or {}
@@ -83,10 +83,23 @@ async def _release(area: Area, owner: Entity | Group) -> None:
             alias_path = f"{kind}-alias/id/{alias['id']}"
             if (alias["mount_accessor"], alias["name"]) in wanted or not area.was_imported(alias_path):
                 continue
+            if not area.run.is_older_copy and any(_is_as_imported(area, alias_path, owner, one) for one in aliases):
+                continue  # only Vault has renamed it
             fields = {name: alias.get(name) for name in ("name", "mount_accessor", "custom_metadata", "canonical_id")}
             if area.may_replace(f"{kind} alias", alias["id"], area.imported_detail(alias_path), None, fields):
                 area.changed("delete", f"{kind} alias", f"{owner.name} ({alias['name']})")
                 await area.delete(alias_path)
+
+
+def _is_as_imported(area: Area, path: str, owner: Entity | Group, alias: Alias) -> bool:
+    """Return whether an alias of Holdfast has the owner and the fields with which one was imported."""
+    fields = {
+        "name": alias.name,
+        "mount_accessor": area.run.translate(alias.mount_accessor),
+        "custom_metadata": alias.custom_metadata,
+        "canonical_id": owner.id,
+    }
+    return not changed_fields(area.imported_detail(path) or "{}", fields)
 
 
 async def _write(area: Area, kind: str, ours: Entity | Group, wanted: Data) -> Data | None:
@@ -97,6 +110,8 @@ async def _write(area: Area, kind: str, ours: Entity | Group, wanted: Data) -> D
         wanted = {name: value for name, value in wanted.items() if name not in ("name", "disabled")}
     current = current or await area.read_vault(f"{kind}/name/{ours.name}")
     if current is None:
+        if ours.updated < area.run.imported_at and area.keeps_unchanged(kind, ours.name, digests, _describe(ours)):
+            return None
         if digests and not area.may_recreate(kind, ours.name):
             return None
         area.changed("create", kind, ours.name)
@@ -105,11 +120,20 @@ async def _write(area: Area, kind: str, ours: Entity | Group, wanted: Data) -> D
     area.run.identifiers[ours.id] = current["id"]
     # The import may have renamed it, and an earlier pass disables a former member of a group.
     checked = {"metadata", "policies", *(["disabled"] if current.get("disabled") and not area.run.has_begun else [])}
-    differing = {name: value for name, value in wanted.items() if not is_same(value, current.get(name))}
+    if current["id"] == ours.id:
+        merged = {"metadata", "policies", *(["disabled"] if current.get("disabled") else [])} & wanted.keys()
+        wanted = wanted | area.merge(kind, ours.name, digests, {name: wanted[name] for name in merged}, current)
+    differing = find_differences(wanted, current)
     if differing and area.may_update(kind, ours.name, digests, {n: wanted[n] for n in checked & {*differing}}, current):
         area.changed("update", kind, ours.name)
         await area.write(f"{kind}/id/{current['id']}", wanted)
     return current
+
+
+def _describe(member: Entity | Group) -> Data:
+    """Return the fields that the manifest has for an entity or a group."""
+    groups = member.groups if isinstance(member, Entity) else member.parents
+    return {"metadata": member.metadata, "policies": member.policies, **dict.fromkeys(groups, True)}
 
 
 async def _carry_entity(area: Area, entity: Entity) -> None:
@@ -152,11 +176,14 @@ async def _may_write_alias(area: Area, kind: str, owner: Entity | Group, ours: A
     alias_id = theirs["id"] if theirs else ours.id
     path = f"{kind}-alias/id/{alias_id}"
     digests = area.imported_detail(path)
+    place = {"name": ours.name, "mount_accessor": area.run.translate(ours.mount_accessor), "canonical_id": owner.id}
+    has_owner = digests and await area.read_vault(f"{kind}/id/{owner.id}")
+    if has_owner and _is_as_imported(area, path, owner, ours) and area.keeps_vault_value(f"{kind} alias", alias_id):
+        return False
     if theirs:
         return area.may_update(f"{kind} alias", alias_id, digests, {"custom_metadata": ours.custom_metadata}, theirs)
-    if not digests or not await area.read_vault(f"{kind}/id/{owner.id}"):  # a deleted owner is a case of its own
+    if not digests or not has_owner:  # a deleted owner is a case of its own
         return True
-    place = {"name": ours.name, "mount_accessor": area.run.translate(ours.mount_accessor), "canonical_id": owner.id}
     is_moved = changed_fields(digests, place)  # then `_release` deletes it
     if is_moved and (area.run.has_begun or await read_optional(area, path)):
         return True
@@ -172,16 +199,20 @@ async def _carry_members(area: Area, group: Group, entity_ids: list[str]) -> Non
         if group.type is GroupType.EXTERNAL:  # only a login changes its members
             for entity_id in set(current["member_entity_ids"] or ()) - set(wanted["member_entity_ids"]):
                 await _withhold_former_member(area, entity_id, current)
-        elif any(not is_same(value, current[name]) for name, value in wanted.items()):
+        elif find_differences(wanted, current):
             changed = await _find_changed_members(area, group, wanted, current)
-            if area.may_discard("group", group.name, changed):
+            names = [f"the member {id_}" for ids in changed.values() for id_ in ids]
+            if names and area.keeps_vault_value("group", group.name, names):
+                wanted = {field: sorted(changed[field].symmetric_difference(ids)) for field, ids in wanted.items()}
+                names = []
+            if find_differences(wanted, current) and area.may_discard("group", group.name, names):
                 area.changed("update", "group", group.name)
                 await area.write(path, wanted)
 
 
-async def _find_changed_members(area: Area, group: Group, wanted: Data, current: Data) -> list[str]:
-    """Describe the members that Vault has added to an imported group or removed from it, and Holdfast has not."""
-    changed = []
+async def _find_changed_members(area: Area, group: Group, wanted: Data, current: Data) -> dict[str, set[str]]:
+    """Return the members that Vault has added to an imported group or removed from it, and Holdfast has not."""
+    changed = {field: set[str]() for field in wanted}
     for kind in ("entity", "group") if current["id"] == group.id else ():
         theirs = set(current[f"member_{kind}_ids"] or ())
         for id_ in theirs.symmetric_difference(wanted[f"member_{kind}_ids"]):
@@ -189,7 +220,8 @@ async def _find_changed_members(area: Area, group: Group, wanted: Data, current:
             if changed_fields(digests, {group.id: id_ in theirs}):
                 # A merge by the rollback passes memberships on.
                 entity = await area.read_vault(f"{kind}/id/{id_}") if area.run.has_begun else None
-                changed += [] if entity and entity.get("merged_entity_ids") else [f"the member {id_}"]
+                if not (entity and entity.get("merged_entity_ids")):
+                    changed[f"member_{kind}_ids"].add(id_)
     return changed
 
 
@@ -228,13 +260,18 @@ async def carry_enforcements(namespace: Area) -> None:
         wanted = {**targets, "mfa_method_ids": run.translate(rule.methods)}
         with area.carrying(MFA_ENFORCEMENTS.name, path):
             current = await area.read_vault(path)
+            digests = area.imported_detail(path)
+            if current is not None:
+                wanted = area.merge(MFA_ENFORCEMENTS.name, path, digests, wanted, current)
+            elif area.keeps_unchanged(MFA_ENFORCEMENTS.name, path, digests, wanted):
+                continue
             if current is not None and area.was_left_out(path):
                 area.report_left_out(MFA_ENFORCEMENTS.name, path)
             elif not (any(targets.values()) or run.report.dry_run):  # a preview has not created the new targets
                 area.add(Severity.NOTE, MFA_ENFORCEMENTS.name, path, "it is not written: Vault has none of its targets")
-            elif current is not None and all(is_same(value, current.get(name)) for name, value in wanted.items()):
+            elif current is not None and not find_differences(wanted, current):
                 continue
-            elif area.may_replace(MFA_ENFORCEMENTS.name, path, area.imported_detail(path), wanted, current):
+            elif area.may_replace(MFA_ENFORCEMENTS.name, path, digests, wanted, current):
                 area.changed("create" if current is None else "update", MFA_ENFORCEMENTS.name, path)
                 await area.write(path, wanted)
 

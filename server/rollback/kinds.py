@@ -170,6 +170,7 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
         "convert": _flatten_connection,
         "fixed": {"verify_connection": False},
         "free_form": True,
+        "keeps_credentials": True,
         "is_carried": has_known_connection,
     },
     "database/roles/": {"is_carried": has_known_connection},

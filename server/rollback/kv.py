@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
@@ -12,7 +13,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from holdfast.common import json_codec
-from holdfast.common.content_digest import content_digest, is_same
+from holdfast.common.content_digest import changed_fields, content_digest
 from holdfast.common.kv_paths import VAULT_ROUTES
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.kv import records
@@ -20,7 +21,7 @@ from holdfast.engines.kv.rotation.state import load_rotation
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, Secret
 from holdfast.engines.kv.unversioned import decode_unversioned
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-from holdfast.server.rollback.area import Area, for_each
+from holdfast.server.rollback.area import Area, find_differences, for_each
 from holdfast.server.rollback.late_writes import SECRET, has_late_version
 from holdfast.server.rollback.mounts import is_versioned
 from holdfast.server.rollback.objects import Data
@@ -51,8 +52,12 @@ async def carry_kv(area: Area) -> None:
     stored = await records.read_settings(area.view())
     wanted = _settings(stored.max_versions, stored.delete_version_after_s, cas_required=stored.cas_required)
     current = await area.read_vault("config") or _settings(0, 0, cas_required=False)
-    differs = any(not is_same(value, current.get(name)) for name, value in wanted.items())
-    if differs and not _may_configure(area, _comparable(wanted), _comparable(current)):
+    digests = area.run.baseline.objects.get(f"sys/kv/{area.imported_path}config")
+    is_changed = changed_fields(digests or "{}", _comparable(wanted))
+    temporary = ["delete_version_after"] if area.run.is_resumed and is_changed else []
+    wanted = _merge(area, "configuration", "config", digests, wanted, current, temporary)
+    differs = bool(find_differences(wanted, current))
+    if differs and not _may_configure(area, digests, _comparable(wanted), _comparable(current)):
         differs = False
     if differs:
         area.changed("update", "configuration", "config")
@@ -67,10 +72,18 @@ async def carry_kv(area: Area) -> None:
         area.add(Severity.NOT_CARRIED, "recovery window", "", "in Vault, deleting a secret's metadata is permanent")
 
 
-def _may_configure(area: Area, wanted: Data, current: Data) -> bool:
+def _merge(
+    area: Area, kind: str, name: str, digests: str | None, ours: Data, current: Data, temporary: Sequence[str]
+) -> Data:
+    """Return settings with Vault's own changes. temporary: those that an interrupted run may have changed there."""
+    compared = {field: value for field, value in _comparable(ours).items() if field not in temporary}
+    merged = area.merge(kind, name, digests, compared, _comparable(current))
+    return ours | {field: current.get(field) for field in compared if merged[field] != compared[field]}
+
+
+def _may_configure(area: Area, digests: str | None, wanted: Data, current: Data) -> bool:
     if area.run.has_begun and not current["delete_version_after"]:
         del wanted["delete_version_after"]  # `carry_kv` sets it last
-    digests = area.run.baseline.objects.get(f"sys/kv/{area.imported_path}config")
     return area.may_update("configuration", "config", digests, wanted, current)
 
 
@@ -107,6 +120,8 @@ async def _carry_unversioned(area: Area, path: str) -> None:
         elif current is None or not _is_same_data(data, current):
             if current is not None and area.was_left_out(path):
                 area.report_left_out(_KIND, path)
+                return
+            if area.imported_detail(path) == content_digest(data) and area.keeps_vault_value(_KIND, path):
                 return
             if not area.may_overwrite(_KIND, path, path, current):
                 return
@@ -157,16 +172,24 @@ class _History:
             **_settings(secret.max_versions, secret.delete_version_after_s, cas_required=secret.cas_required),
             "custom_metadata": secret.custom_metadata,
         }
+        imported_newest, _, self._digests = (area.imported_detail(path) or "").partition(" ")
+        self._has_imported_versions = secret.created <= area.run.imported_at and str(self._newest) == imported_newest
+        self._is_same_secret = current is not None and _is_same_time(secret.created, current["created_time"])
+        self._kept_versions = set[str]()
+        """The numbers of the versions that only Vault has changed."""
 
     async def carry(self) -> None:
         area, path, current = self._area, self._path, self._current
         action = "create" if current is None else "update"
         versions = await self._load()
-        if not self._may_change_metadata(versions):
+        if not self._merge_metadata(versions) or not self._may_change_metadata(versions):
             return
-        if current is not None and (diverged := await self._find_diverged(versions)):
-            is_same_secret = _is_same_time(self._secret.created, current["created_time"])
-            if is_same_secret or has_late_version(area, path, diverged):
+        diverged = {} if current is None else await self._find_diverged(versions)
+        kept = [f"version {key}" for key in diverged] if self._has_imported_versions and self._is_same_secret else []
+        if kept and area.keeps_vault_value(_KIND, path, kept):
+            self._kept_versions.update(diverged)
+        elif diverged:
+            if self._is_same_secret or has_late_version(area, path, diverged):
                 area.add(Severity.FAILED, _KIND, path, _WRITTEN_LATE)
                 return
             area.changed("delete", _KIND, path)  # Holdfast has deleted the secret, and created another one
@@ -176,7 +199,7 @@ class _History:
         if any(_is_rounded(version.data) for number, version in versions.items() if number >= first):
             reason = "Vault rounds one of its integers: write that as a string, and have applications parse it"
             area.add(Severity.NOT_CARRIED, "exact numbers", path, reason)
-        is_tuned = current and all(is_same(value, current.get(name)) for name, value in self._settings.items())
+        is_tuned = current and not find_differences(self._settings, current)
         if first <= self._newest or not is_tuned:
             area.changed(action, _KIND, path)
             if area.run.report.dry_run:
@@ -187,22 +210,44 @@ class _History:
         if await self._set_states(versions, (current or {}).get("versions") or {}):
             area.changed(action, _KIND, path)
 
+    def _merge_metadata(self, versions: dict[int, _Version]) -> bool:
+        """Adopt the settings and deletions that only Vault has changed. Return False if its whole secret stays."""
+        area = self._area
+        path = self._path
+        if self._current is None or not self._is_same_secret:
+            settings = _comparable(self._settings)
+            return not (self._has_imported_versions and area.keeps_unchanged(_KIND, path, self._digests, settings))
+        may_have_appended = area.run.is_resumed and not self._has_imported_versions
+        temporary = ["max_versions", "delete_version_after"] if may_have_appended else []
+        self._settings = _merge(area, _METADATA, path, self._digests, self._settings, self._current, temporary)
+        for key, theirs in (self._current.get("versions") or {}).items():
+            ours = versions.get(int(key))
+            if ours is None or not _is_same_time(ours.created, theirs["created_time"]):
+                continue
+            if ours.deletion is not None and ours.deletion > area.run.imported_at:
+                continue
+            name = f"deletion of version {key}"
+            is_deleted = ours.deletion is not None
+            merged = area.merge(_METADATA, path, self._digests, {name: is_deleted}, {name: self._is_deleted(theirs)})
+            if merged[name] != is_deleted:
+                self._kept_versions.add(key)
+        return True
+
     def _may_change_metadata(self, versions: dict[int, _Version]) -> bool:
         """Return whether Vault's settings and deletions are as imported or as wanted, or their loss is accepted."""
         area, path, current = self._area, self._path, self._current
-        newest, _, digests = (area.imported_detail(path) or "").partition(" ")
+        digests = self._digests
         if current is None:
             is_imported = digests and self._secret.created <= area.run.imported_at
             return not is_imported or area.may_recreate(_KIND, path)
-        is_same_secret = _is_same_time(self._secret.created, current["created_time"])
-        if not is_same_secret and parse_time(current["created_time"]) > area.run.imported_at:
+        if not self._is_same_secret and parse_time(current["created_time"]) > area.run.imported_at:
             digests = ""
         wanted, theirs = _comparable(self._settings), _comparable(current)
-        if area.run.has_begun and not (is_same_secret and str(self._newest) == newest):
+        if area.run.has_begun and not (self._is_same_secret and self._has_imported_versions):
             del wanted["max_versions"], wanted["delete_version_after"]  # `_append` sets them last
         for key, version in (current.get("versions") or {}).items():
             ours = versions.get(int(key))
-            if ours and _is_same_time(ours.created, version["created_time"]):
+            if ours and key not in self._kept_versions and _is_same_time(ours.created, version["created_time"]):
                 name = f"deletion of version {key}"
                 if self._is_deleted(version) != (ours.deletion is not None and ours.deletion <= self._now):
                     wanted[name], theirs[name] = ours.deletion is not None, bool(version["deletion_time"])
@@ -255,7 +300,7 @@ class _History:
         """Write the missing versions. One without data is written empty, so that the next has the right number."""
         area, path, applied = self._area, self._path, None
         span = self._newest - min(versions, default=self._newest) + 1
-        room = {"max_versions": span} if span > (self._secret.max_versions or MAX_VERSIONS_DEFAULT) else {}
+        room = {"max_versions": span} if span > (self._settings["max_versions"] or MAX_VERSIONS_DEFAULT) else {}
         for number in range(first, self._newest + 1):
             version = versions.get(number)
             remaining_s = (version.deletion - self._now).total_seconds() if version and version.deletion else 0
@@ -271,6 +316,8 @@ class _History:
         """Delete, undelete and destroy versions. Return whether there were any."""
         numbers: dict[str, list[int]] = {"destroy": [], "delete": [], "undelete": []}
         for key, version in theirs.items():
+            if key in self._kept_versions:
+                continue
             ours = versions.get(int(key))
             if ours is None:
                 numbers["destroy"] += [] if version["destroyed"] else [int(key)]

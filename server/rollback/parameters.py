@@ -1,45 +1,41 @@
 """Decides what it means that the target, such as OpenBao or an older Vault, lacks a parameter.
 
-A target behaves as if the parameter had its default. Any other value may be a restriction. The exceptions are here.
+A target behaves as if the parameter had its default, unless the table of versions says otherwise. Any other value may
+be a restriction.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from holdfast.common.content_digest import is_same
+from holdfast.common.migration.version_table import FIELDS
 from holdfast.core.plugin import Field
 
-_FIXED_ACME_TTL_S = 90 * 86_400
 
-_DIFFERS: Mapping[tuple[str, str], Callable[[Mapping[str, Any]], Any]] = {
-    ("config/acme", "max_ttl"): lambda config: 0 < config["max_ttl"] < _FIXED_ACME_TTL_S,
-    ("config/crl", "max_crl_entries"): lambda _: False,  # Holdfast's CRLs have no limit either
-    ("roles/", "allow_empty_principals"): lambda role: role["key_type"] == "ca" and not role["allow_empty_principals"],
-    # The target takes a serial number from a CSR, but only one that the role allows.
-    ("roles/", "serial_number_source"): lambda role: (
-        role["serial_number_source"] == "json" and role["allowed_serial_numbers"]
-    ),
-}
-"""Whether an object behaves differently without a parameter, by the path of its kind and the parameter."""
-
-NEVER_RESTRICTING = frozenset(
-    {
-        "bound_service_account_namespace_selector",
-        "delta_crl_distribution_points",
-        "enable_samaccountname_login",
-        "rotation_url",
-    }
-)
-"""Without one of these, an object loses a feature but allows nothing more."""
+def can_restrict(route: str, name: str) -> bool:
+    """Return whether an object may allow more without a parameter, instead of only losing a feature."""
+    added = FIELDS.get(route, {}).get(name)
+    return added is None or added.restricts
 
 
-def makes_difference(kind_path: str, name: str, declared: Field, values: Mapping[str, Any], default: Any) -> bool:
+def is_affected(route: str, name: str, values: Mapping[str, Any], changed: set[str]) -> bool:
+    """Return whether a parameter has changed, or matters only because of others that have."""
+    added = FIELDS.get(route, {}).get(name)
+    if name in changed or added is None or added.matters is None:
+        return name in changed
+    return not added.matters({**values, **dict.fromkeys(changed)})
+
+
+def makes_difference(route: str, name: str, declared: Field, values: Mapping[str, Any], default: Any) -> bool:
     """Return whether an object depends on a parameter. default: what a read returns before any write, if known."""
-    value, hints = values[name], declared.hints
-    if differs := _DIFFERS.get((kind_path, name)):
-        return bool(differs(values))
+    value = values[name]
+    hints = declared.hints
+    if added := FIELDS.get(route, {}).get(name):
+        if added.matters:
+            return bool(added.matters(values))
+        default = default if added.before is None else added.before
     if value is None or value == "default" or (hints is not None and not hints.has_effect):
         return False
     if default is None:

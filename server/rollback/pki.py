@@ -26,16 +26,26 @@ async def carry_pki(area: Area) -> None:
     if not await _may_change_cas(area, index):
         return
     present = await _read_issuers(area)
+    # Adding or deleting a CA can change Vault's defaults.
+    is_same_set = {issuer["issuer_id"] for issuer in present.values()} >= index.issuers.keys()
+    is_same_set &= _has_imported_cas(area, index)
     await _add_keys(area, index, present)
     issuers = {issuer_id: (await records.resolve_issuer(area.view(), issuer_id))[1] for issuer_id in index.issuers}
     await _add_issuers(area, issuers, present)
     await _revoke_certificates(area)
     await _delete_removed(area, index)
     await _configure(area, index, issuers)
+    for kind, default in zip(_DEFAULTS, (index.issuer, index.key), strict=True):
+        if default and area.vault_path is not None:
+            await carry_object(area, kind, whole=not is_same_set)
     await _carry_acme(area)
     if await area.records("managed"):
         reason = "Vault has no managed certificates: they stay valid, but nothing renews or serves them"
         area.add(Severity.NOT_CARRIED, "managed certificates", "", reason)
+
+
+def _has_imported_cas(area: Area, index: Index) -> bool:
+    return set(area.imported("issuers/")) == set(index.issuers) and set(area.imported("keys/")) == set(index.keys)
 
 
 async def _may_change_cas(area: Area, index: Index) -> bool:
@@ -44,10 +54,10 @@ async def _may_change_cas(area: Area, index: Index) -> bool:
     They are compared first, because importing, renaming or deleting one of them changes the others.
     """
     objects = [("configuration", kind.path, kind.path, True) for kind in _DEFAULTS if area.was_imported(kind.path)]
-    is_changed = False
+    is_same_set = _has_imported_cas(area, index)
+    is_changed = not is_same_set
     for kind, ours in (("issuer", index.issuers), ("key", index.keys)):
         imported = area.imported(f"{kind}s/")
-        is_changed |= set(imported) != set(ours)
         ids = [id_ for id_ in imported if not area.was_left_out(id_)]
         objects += [(f"pki {kind}", f"{kind}/{id_}", f"{kind}s/{id_}", id_ in ours) for id_ in ids]
     comparisons = []
@@ -58,6 +68,8 @@ async def _may_change_cas(area: Area, index: Index) -> bool:
         wanted, current = (side and {name: side.get(name) for name in names} for side in (stored, current))
         digests = area.imported_detail(imported_path)
         is_changed |= bool(changed_fields(digests or "{}", wanted or {}))
+        if wanted and current and (is_same_set or kind != "configuration"):
+            wanted = area.merge(kind, path, digests, wanted, current)
         comparisons.append((kind, path, digests, wanted, current))
     if is_changed and area.run.has_begun:  # a difference may be from an interrupted run
         return True
@@ -153,7 +165,7 @@ async def _delete_removed(area: Area, index: Index) -> None:
 
 
 async def _configure(area: Area, index: Index, issuers: dict[str, Issuer]) -> None:
-    """Write the names, settings and defaults. A name that moves to another issuer or key is released first."""
+    """Write the names and settings. A name that moves to another issuer or key is released first."""
     if area.vault_path is None:
         return
     renamed = []
@@ -162,10 +174,15 @@ async def _configure(area: Area, index: Index, issuers: dict[str, Issuer]) -> No
             path = f"{kind}/{area.run.translate(identifier)}"
             with area.carrying(f"pki {kind}", path):
                 current = await read_optional(area, path)
-                if current and current[f"{kind}_name"] != entry.name and not area.was_left_out(identifier):
+                if not current or area.was_left_out(identifier):
+                    continue
+                field = f"{kind}_name"
+                digests = area.imported_detail(f"{kind}s/{area.run.translate(identifier)}")
+                if area.merge(f"pki {kind}", path, digests, {field: entry.name}, current)[field] != current[field]:
                     area.changed("update", f"pki {kind}", path)
-                    if current[f"{kind}_name"]:
-                        await area.write(path)  # an omitted name is reset
+                    if current[field]:  # a write resets what it omits
+                        kept = await area.run.vault.parameters(area.vault_path + path) - {field}
+                        await area.write(path, {name: current[name] for name in kept & current.keys()})
                     renamed += [(path, entry.name)] if kind == "key" else []
     for path, name in renamed:
         with area.carrying("pki key", path):
@@ -179,9 +196,6 @@ async def _configure(area: Area, index: Index, issuers: dict[str, Issuer]) -> No
                 area.changed("revoke", _ISSUERS.name, path)
                 await area.write(f"{path}/revoke")
             await carry_object(area, _ISSUERS, issuer_id)
-    for kind_, default in zip(_DEFAULTS, (index.issuer, index.key), strict=True):
-        if default:
-            await carry_object(area, kind_)
 
 
 async def _has_route(area: Area, path: str) -> bool:

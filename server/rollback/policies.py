@@ -65,14 +65,16 @@ async def carry_policies(namespace: Area) -> None:
         if name not in policies or namespace.was_left_out(name):
             with namespace.carrying("policy", name):
                 foreign[name] = (await namespace.read_vault(FOLDER + name) or {}).get("policy", "")
-    groups = [*(rules for _, rules in policies.values()), *(_read_foreign(text) or () for text in foreign.values())]
+    kept = {} if denied else await _find_kept(namespace, policies)  # Vault's text could grant a denied path
+    in_vault = [*foreign.values(), *kept.values()]
+    groups = [*(rules for _, rules in policies.values()), *(_read_foreign(text) or () for text in in_vault)]
     distinct = {(rule.pattern, rule.capabilities): rule for rules in groups for rule in rules}
     restrictions = _Restrictions(
         PatternIndex((pattern, pattern) for pattern in denied),
         PatternIndex((rule.pattern, rule) for rule in distinct.values()),
         await list_alternatives(namespace),
     )
-    for name in sorted({*policies, *imported, *foreign} - BUILT_IN):
+    for name in sorted({*policies, *imported, *foreign} - BUILT_IN - kept.keys()):
         with namespace.carrying("policy", name):
             if name not in foreign:
                 await _carry_policy(namespace, name, policies.get(name), restrictions)
@@ -81,6 +83,19 @@ async def carry_policies(namespace: Area) -> None:
                 namespace.report_left_out("policy", name)
             if denied:
                 await _restrict_foreign(namespace, name, foreign[name], restrictions.denied)
+
+
+async def _find_kept(namespace: Area, policies: dict[str, tuple[str, Sequence[Rule]]]) -> dict[str, str]:
+    """Return Vault's text of each policy that only Vault has changed. That of a deleted one is empty."""
+    kept = {}
+    for name, (text, _) in policies.items():
+        if is_as_imported(namespace, name, text):
+            with namespace.carrying("policy", name):
+                theirs = (await namespace.read_vault(FOLDER + name) or {}).get("policy", "")
+                is_own = namespace.run.is_resumed and _HEADER in theirs  # an earlier run had paths to deny
+                if theirs.strip() != text.strip() and not is_own and namespace.keeps_vault_value("policy", name):
+                    kept[name] = theirs
+    return kept
 
 
 def _read_foreign(text: str) -> Sequence[Rule] | None:

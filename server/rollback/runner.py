@@ -48,6 +48,9 @@ _AFTER_OBJECTS: Mapping[str, Sequence[Carry]] = {
     "auth/approle": (credentials.carry_approle,),
 }
 
+_OLDER_COPY = "older-copy:vault"
+"""A repeated run no longer finds all signs of this case."""
+
 _NEVER_CARRIED = {
     "audit devices and sys/config": "enable or change them in Vault, like the quota settings and lease count quotas",
     "cubbyholes": "an imported token has the contents that it had at the cutover",
@@ -95,6 +98,7 @@ class Rollback:
             mark_begun=partial(mark, self.snapshot, self.vault, is_complete=False),
             is_resumed=self.target.has_begun,
             has_begun=self.target.has_begun or not dry_run,
+            is_older_copy=bool(self.target.signs_of_age) or _OLDER_COPY in self.accepted,
         )
         namespaces = await carry_namespaces(run)
         await _report_limits(namespaces[0])

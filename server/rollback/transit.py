@@ -6,18 +6,29 @@ import base64
 import hmac
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from holdfast.core.plugin.helpers import soft_delete
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.engines.transit import store
 from holdfast.engines.transit.backup_format import encode_backup, is_vault_type
 from holdfast.engines.transit.keyring import Key
-from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.area import Area, find_differences
 from holdfast.server.rollback.late_writes import KEY, key_creation_time
 from holdfast.server.rollback.objects import Data
 from holdfast.server.rollback.report import Severity
 
 _KIND = KEY
 _PROBE = b"holdfast rollback"
+_SETTINGS = {
+    "min_decryption_version": "min_decryption",
+    "min_encryption_version": "min_encryption",
+    "deletion_allowed": "deletion_allowed",
+    "exportable": "exportable",
+    "allow_plaintext_backup": "allow_plaintext_backup",
+    "auto_rotate_period": "auto_rotate_s",
+}
+"""Each parameter of a key's configuration, with its attribute of `Key`."""
 _EXPORTS = ("encryption-key", "signing-key", "hmac-key")
 USES = (
     *("encrypt", "decrypt", "rewrap", "sign", "verify", "hmac", "datakey/plaintext", "datakey/wrapped", "backup"),
@@ -56,11 +67,13 @@ async def _carry_key(area: Area, name: str) -> None:
         is_same_key = current is not None and await _has_version(area, name, key.latest, hmac_keys)
         if current is not None and not is_same_key and not await _may_replace(area, name, current, hmac_keys):
             return
+        if current and (is_same_key or await _has_version(area, name, current["latest_version"], hmac_keys)):
+            key = _merge_settings(area, name, key, current)
         if not _may_configure(area, name, key, current):
             return
         if current is not None and is_same_key and current["latest_version"] > key.latest:
             area.add(Severity.NOTE, _KIND, name, "Vault has rotated it since, and keeps its newer versions")
-            if changes := {field: value for field, value in _config(key).items() if value != current.get(field)}:
+            if changes := {field: _config(key)[field] for field in find_differences(_config(key), current)}:
                 area.changed("update", _KIND, name)
                 await area.write(f"{path}/config", changes)
         elif current is None or not is_same_key or not _has_settings(key, current):
@@ -70,14 +83,15 @@ async def _carry_key(area: Area, name: str) -> None:
 
 
 def _config(key: Key) -> Data:
-    return {
-        "min_decryption_version": key.min_decryption,
-        "min_encryption_version": key.min_encryption,
-        "deletion_allowed": key.deletion_allowed,
-        "exportable": key.exportable,
-        "allow_plaintext_backup": key.allow_plaintext_backup,
-        "auto_rotate_period": key.auto_rotate_s,
-    }
+    return {name: getattr(key, attribute) for name, attribute in _SETTINGS.items()}
+
+
+def _merge_settings(area: Area, name: str, key: Key, current: Data) -> Key:
+    """Return a key with the settings that only Vault has changed, unless they contradict Holdfast's versions."""
+    settings = area.merge("transit settings", name, area.imported_detail(f"keys/{name}"), _config(key), current)
+    merged = replace(key, **{_SETTINGS[field]: value for field, value in settings.items() if value is not None})
+    is_valid = key.min_available <= merged.min_decryption <= (merged.min_encryption or merged.min_decryption)
+    return merged if is_valid else key
 
 
 def _may_configure(area: Area, name: str, key: Key, current: Data | None) -> bool:
@@ -89,8 +103,8 @@ def _may_configure(area: Area, name: str, key: Key, current: Data | None) -> boo
 
 
 def _has_settings(key: Key, current: Data) -> bool:
-    wanted = {**_config(key), "latest_version": key.latest, "min_available_version": key.min_available}
-    return all(value == current.get(name) for name, value in wanted.items())
+    is_trimmed = current.get("min_available_version", 0) >= key.min_available
+    return is_trimmed and not find_differences({**_config(key), "latest_version": key.latest}, current)
 
 
 async def _has_version(area: Area, name: str, number: int, hmac_keys: Mapping[int, bytes]) -> bool:

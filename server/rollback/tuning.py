@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.common.content_digest import changed_fields, is_same
+from holdfast.common.content_digest import changed_fields
 from holdfast.core.mounts.table import AUTH_PREFIX, LockoutConfig, Mount
-from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.area import Area, find_differences
 from holdfast.server.rollback.objects import Data, read_optional
 from holdfast.server.rollback.report import Severity
 
@@ -47,17 +47,16 @@ async def carry_tuning(namespace: Area, path: str, at: str, entry: Mapping[str, 
         for name, (attribute, parameter) in _LOCKOUT.items():
             wanted[name], empty[name] = getattr(lockout, attribute), getattr(LockoutConfig(), attribute)
             current[name] = tuning.get(f"user_{parameter}")
-    changes = {
-        name: wanted.get(name) or unset
-        for name, unset in empty.items()
-        if not is_same(wanted.get(name) or unset, current.get(name) or unset)
-    }
+    wanted = {name: wanted.get(name) or unset for name, unset in empty.items()}
+    current = {name: current.get(name) or unset for name, unset in empty.items()}
+    changes = _select_changes(namespace, path, entry, {n: wanted[n] for n in find_differences(wanted, current)}, empty)
     if not changes or not _may_tune(namespace, path, entry, {name: current.get(name) for name in changes}, empty):
         return
     data = {name: value for name, value in changes.items() if name not in _LOCKOUT}
     if data != changes:
-        settings = {parameter: str(wanted[name]) for name, (_, parameter) in _LOCKOUT.items()}
-        data["user_lockout_config"] = settings | {"lockout_disable": wanted["lockout_disable"]}
+        merged = current | changes
+        settings = {parameter: str(merged[name]) for name, (_, parameter) in _LOCKOUT.items()}
+        data["user_lockout_config"] = settings | {"lockout_disable": merged["lockout_disable"]}
     namespace.changed("update", "mount", path)
     await namespace.write(f"{table_path(path)}/tune", data)
 
@@ -71,6 +70,8 @@ async def carry_token_key(namespace: Area, area: Area, entries: Mapping[str, Dat
     if key == current or area.path in area.run.disabled:
         return
     setting = "identity_token_key"
+    if entry and not _select_changes(namespace, area.mount_path, entry, {setting: key}, {setting: "default"}):
+        return
     if entry and not _may_tune(namespace, area.mount_path, entry, {setting: current}, {setting: "default"}):
         return
     path = f"identity/oidc/key/{key}"
@@ -82,12 +83,24 @@ async def carry_token_key(namespace: Area, area: Area, entries: Mapping[str, Dat
             area.add(Severity.NOT_CARRIED, "identity_token_key", "", f"the key {key} does not exist, as Vault requires")
 
 
+def _select_changes(namespace: Area, path: str, entry: Mapping[str, Any], ours: Data, defaults: Data) -> Data:
+    """Return those of Holdfast's differing settings that it has changed since the import."""
+    digests = namespace.run.baseline.objects.get(f"sys/tuning/{entry['uuid']}")
+    kept = ours.keys() - _find_changed(digests, ours, defaults) if digests else set()
+    if kept and namespace.keeps_vault_value("tuning", path, kept):
+        return {name: value for name, value in ours.items() if name not in kept}
+    return ours
+
+
 def _may_tune(namespace: Area, path: str, entry: Mapping[str, Any], current: Data, defaults: Data) -> bool:
-    """Return whether Vault's values of some settings may be replaced. A default may have been imported as unset."""
+    """Return whether Vault's values of some settings may be replaced."""
     if namespace.imported_path is None:
         return True
     digests = namespace.run.baseline.objects.get(f"sys/tuning/{entry['uuid']}", "{}")
-    explicit = {name: value or defaults[name] for name, value in current.items()}
-    unset = {name: None if value == defaults[name] else value for name, value in current.items()}
-    changed = set(changed_fields(digests, explicit)).intersection(changed_fields(digests, unset))
-    return namespace.may_discard("tuning", path, changed)
+    return namespace.may_discard("tuning", path, _find_changed(digests, current, defaults))
+
+
+def _find_changed(digests: str, settings: Data, defaults: Data) -> set[str]:
+    """Return the settings that were imported with another value. A default may have been imported as unset."""
+    unset = {name: None if value == defaults[name] else value for name, value in settings.items()}
+    return set(changed_fields(digests, settings)).intersection(changed_fields(digests, unset))
