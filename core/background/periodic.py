@@ -25,6 +25,7 @@ import structlog
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.mount_index import MountIndex, Tables
+from holdfast.core.background.sorted_folders import SortedFolders
 from holdfast.core.background.work_set import WorkSet
 from holdfast.core.background.worker_pool import Memo, WorkerPool
 from holdfast.core.imports.state import is_activated
@@ -139,6 +140,7 @@ class PeriodicWork:
         self._work = WorkSet[str](consensus)
         self._index = index or MountIndex(consensus, barrier, runtime.on_inconsistent)
         self._index.on_clear(self._clear)
+        self._folders = SortedFolders(consensus, self._index)
 
     async def turn(self) -> float:
         """Run one step of the leader's loop over periodic engine tasks, and return the pause before the next."""
@@ -285,7 +287,7 @@ class PeriodicWork:
         self, step: PeriodicStep, scope: Scope, mount_path: str, mount: Mount, *, wake_in: Callable[[float], None]
     ) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
-        txn = Transaction(self._consensus, self._barrier())
+        txn = self._folders.transaction(self._barrier())
         effects: list[tuple[str, str]] = []
 
         def extend_timeout(seconds: float) -> AbstractContextManager[None]:

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import structlog
 
 from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.names import sorted_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import Fatal, HoldfastError
@@ -35,10 +36,9 @@ def due_at(moment: float, folder: str, name: str) -> str:
 
 async def due_slots(view: StorageView, now: float) -> list[int]:
     """Return the slots that are due, the oldest first."""
-    slots: list[str] = []
-    while page := await view.list(DUE, after=slots[-1] if slots else "", limit=1000):
-        slots += [name.removesuffix("/") for name in page]
-    return sorted(slot for slot in map(int, slots) if slot <= now // SLOT_S)
+    latest = now // SLOT_S
+    slots = (int(name.removesuffix("/")) for name in await sorted_names(view, DUE))
+    return sorted(slot for slot in slots if slot <= latest)
 
 
 async def first_due(view: StorageView, now: float) -> tuple[str, str, str] | None:
