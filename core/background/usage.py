@@ -2,8 +2,8 @@
 
 A scrape only reads the latest result. The survey counts storage keys without decrypting them where it can, and pauses
 after about a millisecond of work. Counters that every write maintains were rejected: they would make unrelated writes
-conflict, and older releases would not update them. Counts, and the records that may need attention, are kept for as
-long as their folder is unchanged.
+conflict, and older releases would not update them. Counts are updated from the changed keys. The records that may need
+attention are kept for as long as their folder is unchanged.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from holdfast.core.attention.fallbacks import (
 from holdfast.core.attention.scan import MountChecks, Scan
 from holdfast.core.background.folder_cache import FolderCache
 from holdfast.core.background.mount_index import MountIndex
+from holdfast.core.background.record_counts import RecordCounts
 from holdfast.core.background.throttle import REST_S
 from holdfast.core.identity import identity_prefix
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -107,6 +108,7 @@ class UsageSurvey:
         self._barrier = barrier
         self._index = index
         self._cache = FolderCache(consensus, index)
+        self._counts = RecordCounts(consensus, index)
         self._runtime = runtime
         self._interval_s = interval_s
         self._latest: Usage | None = None
@@ -150,6 +152,7 @@ class UsageSurvey:
                     await self._survey_mount(reader, mount.type, mount.records(scope), usage)
                 await self._count_items(reader, mount.type, self._checks.scans(system, scope, path, mount), usage)
         self._cache.drop_unused()
+        self._counts.drop_unused()
         return usage
 
     async def _start(self, reader: _PacedReader, scan: Scan) -> AsyncIterator[tuple[str, list[attention.Item]]]:
@@ -185,8 +188,7 @@ class UsageSurvey:
             _note_incomplete(usage, engine_type, type(error).__name__)
 
     async def _count(self, reader: _PacedReader, folder: str) -> int:
-        key = self._barrier().physical(folder)
-        return await self._cache.get(key, "count", lambda: reader.count(key))
+        return await self._counts.count(reader, self._barrier().physical(folder))
 
 
 def _measure_of(item: attention.Item) -> Measure | None:
@@ -223,17 +225,6 @@ class _PacedReader:
         page = await self._consensus.children(prefix, after, limit)
         await self._spend(_LOOKUP_COST + sum(_LOOKUP_COST if is_folder else 1 for _, _, is_folder in page))
         return page
-
-    async def count(self, folder: bytes) -> int:
-        """Count the records at any depth below a storage key."""
-        total, after, page_size = 0, b"", KEYS_PER_PAUSE // 4
-        while True:
-            page = await self.children(folder, after, page_size)
-            for segment, has_record, is_folder in page:
-                total += has_record + (await self.count(folder + segment) if is_folder else 0)
-            if len(page) < page_size:
-                return total
-            after = page[-1][0]
 
     async def _spend(self, cost: int) -> None:
         self._spent += cost
