@@ -4,7 +4,7 @@ All work is found through time-ordered indexes in storage, so a new leader loads
 
 Each queue is processed in order of time, in fair shares. Requests have priority: marking never outpaces
 revocation, and the rate drops as event loop lag or sync time grows, since reads wait for both. The work sleeps for
-2 ms after every few leases (`background/throttle.py`). Scans skip RocksDB tombstones (10 ms after 10,000 revocations),
+2 ms after every few leases (`background/throttle.py`). Scans skip the RocksDB tombstones in a slot (10 ms for 10,000),
 so they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a second is
 halved. Metrics report the queue's length and age.
 """
@@ -32,6 +32,7 @@ from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.irrevocable import IrrevocableScan
 from holdfast.core.leases.revocation import PROPOSE_S, Outcomes, Revoker
 from holdfast.core.leases.revocation_queue import RUNNING_MAX, RevocationQueue
+from holdfast.core.leases.slot_reader import SlotReader
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
@@ -143,6 +144,8 @@ class ExpirationManager:
         self._since = self._last_step_s = runtime.monotonic()
         self._folders = EmptyFolders()
         consensus.subscribe(self._folders.applied)
+        self._slots = SlotReader(consensus)
+        consensus.subscribe(self._slots.applied)
         self._ended_tokens: list[EndedTokens] = []
         self._tokens_counted_s = -COUNT_S
         self._explicit_count = 0
@@ -241,6 +244,7 @@ class ExpirationManager:
         """Return whether this node is the unsealed leader, and track since when it has been without interruption."""
         term, clock = self._consensus.leader_term(), self._runtime.monotonic()
         if not term:
+            self._slots.clear()
             if self._term >= 0:
                 self._observer.leases_waiting(overdue_s=0.0, irrevocable=0, waiting=0)
                 for name in QUEUES:
@@ -257,6 +261,7 @@ class ExpirationManager:
         if term != self._term or clock - self._last_step_s > GAP_S:
             self._term, self._since = term, clock
             self._folders.clear()
+            self._slots.clear()
             self._ended_tokens = [EndedTokens(queue, self._folders) for queue in Cleanup]
             self._job = None
             self._due.clear()
@@ -343,7 +348,7 @@ class ExpirationManager:
         pauses_s = set[float]()
         hold_external = not await is_activated(txn)
         view, now = txn.view(LEASES_PREFIX), self._runtime.now()
-        mounts = await self._folders.list(txn, f"{LEASES_PREFIX}/revoke", after=self._after, limit=_MOUNTS)
+        mounts = await view.list("revoke", after=self._after, limit=_MOUNTS)
         namespaces = None
         for mount in (name.removesuffix("/") for name in mounts):
             room = self._queue.capacity(mount)
@@ -452,4 +457,4 @@ class ExpirationManager:
                     await self._wake.wait()
 
     def _transaction(self) -> Transaction:
-        return Transaction(self._consensus, self._barrier())
+        return self._slots.transaction(self._barrier())

@@ -185,10 +185,7 @@ async def _slots(view: StorageView, tree: str, latest: datetime | None) -> Async
 
 
 async def _numbers(view: StorageView, path: str) -> list[str]:
-    """Return the keys below a path in numeric order.
-
-    Listing skips tombstones until they are compacted, which takes a few milliseconds after a mass expiry.
-    """
+    """Return the keys below a path in numeric order."""
     await asyncio.sleep(0)
     return sorted((name.removesuffix("/") for name in await view.list(path, limit=_NUMBERS_MAX)), key=int)
 

@@ -48,4 +48,10 @@ MUTANTS = (
         Edit("core/leases/prefixes.py", "mounts_under", "path.startswith(folder) or folder.startswith(path)", "False"),
         (f"{_OBLIGATIONS}prefix_covers_leases_from_before_a_move",),
     ),
+    Mutant(
+        "revocation_misses_a_concurrent_lease",
+        "a lease that is stored while its slot is listed does not expire under this leader",
+        Edit("core/leases/slot_reader.py", "SlotReader.applied", "self._changes += 1", "pass"),
+        ("tests/property/core/test_core_background_caches.py::test_slot_reader_hides_no_lease",),
+    ),
 )

@@ -25,6 +25,7 @@ from holdfast.core.request import Operation, Request
 from holdfast.core.watch import watches
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 from holdfast.engines.transit import TransitEngine
+from holdfast.storage import folder_cache
 
 N = 3
 POLL_S = 60
@@ -137,6 +138,7 @@ MUST_GROW = {
         "live, idle, leases: token/child*",
         "live, idle, leases: token/expired",
         "live, idle, leases: wrapping",
+        "live, idle, usage: token/id",
     ),
     "tokens and secret IDs are swept hourly, so that issuing one writes no index by time": (
         "*, idle, housekeeping: token/id",
@@ -155,22 +157,11 @@ MUST_GROW = {
         "live, *, usage: rotated/rotation",
         "live, *, usage: transit/keys",
     ),
-    "a survey counts the keys of a changed folder again, because a stored counter would make writes conflict": (
-        "*, usage: token/id",
-        "*, writes, usage: identity/entity",
-        "*, writes, usage: secret/meta",
-    ),
     "a survey or a report passes the tombstones of the folders that it checks, until they are compacted": (
         "deleted, *, usage: lease/revoke",
         "deleted, *, usage: rotated/rotation",
         "deleted, *, usage: transit/keys",
         "deleted, report, request: lease/revoke",
-    ),
-    "the search for due leases passes the tombstones of revoked ones, until they are compacted": (
-        "deleted, *, leases: lease/due",
-    ),
-    "encrypted names have no order, so finding the next rotation lists every scheduled time": (
-        "*, periodic-step: rotated/due",
     ),
 }
 """Patterns for "objects, phase, task: subject", by reason.
@@ -244,6 +235,7 @@ def measure(count: int, objects: str) -> Counter[str]:
 
     with pytest.MonkeyPatch.context() as monkeypatch:
         monkeypatch.setattr(index_builder, "RECORDS_MIN", N)
+        monkeypatch.setattr(folder_cache, "BATCH", N)
         monkeypatch.setattr(expiration_manager, "GAP_S", 2 * POLL_S)  # a longer pause counts as a suspension
         meter = WorkMeter(monkeypatch)
         run_sites(run, 1, create=start_node)

@@ -1,5 +1,7 @@
 """Explicit revocations overtake routine cleanup, and only load slows revocation."""
 
+from itertools import pairwise
+
 import msgspec
 import pytest
 from support.core_node import CoreNode
@@ -10,6 +12,7 @@ from support.virtual_time import virtual
 from holdfast.core.leases import ended_tokens, store
 from holdfast.core.leases.expiration_manager import COUNT_S, RATE_PER_S
 from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.keys import ancestors_of
 from holdfast.storage.transaction import Transaction
 
 
@@ -120,16 +123,17 @@ async def test_empty_queues_are_not_listed_after_an_unrelated_write(monkeypatch)
     await revoke_token_with_leases(node)
     await step(node, 10)
     listed = set()
-    list_folder = Transaction.list
+    children = node.consensus.children
 
-    async def record(txn, path, **options):
-        listed.add(path.rpartition("/")[2])
-        return await list_folder(txn, path, **options)
+    async def record(folder, *page):
+        keys = [*ancestors_of(folder), folder]
+        listed.update(node.barrier.open_segment(parent, key[len(parent) :]) for parent, key in pairwise(keys))
+        return await children(folder, *page)
 
-    monkeypatch.setattr(Transaction, "list", record)
+    monkeypatch.setattr(node.consensus, "children", record)
     await node.ask("update", "cubbyhole/a", {"b": "c"})
     await step(node)
-    assert not listed & {"ended", "expired", "revoke"}
+    assert not listed & {"ended", "expired", "due", "revoke"}
     await revoke_token_with_leases(node)
     await step(node)
     assert {"ended", "revoke"} <= listed
