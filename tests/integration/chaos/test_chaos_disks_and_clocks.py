@@ -161,6 +161,25 @@ def test_clock_drift_changes_clock_rate(world: World) -> None:
     injection.heal()
 
 
+def test_leader_with_a_slow_disk_reports_it_and_hands_over(world: World) -> None:
+    eventually(world.cluster.leader, "a node leads")
+    injection = slow_sync("leader", 800).inject(world)
+    (victim,) = injection.targets
+
+    def has_handed_over() -> bool:
+        put(world, "slow-leader", 1)
+        with world.cluster.client(victim) as client:
+            status = client.logical.read("sys/seal-status").data
+        return "slow_disk" in status and status["leader_id"] not in ("", victim)
+
+    try:
+        # An earlier transfer would postpone this one by 30 s.
+        eventually(has_handed_over, "the slow node reports its disk and another leader", 120, every_s=0.5)
+        assert value(world, "slow-leader", victim) == 1
+    finally:
+        injection.heal()
+
+
 @pytest.mark.exhaustive
 def test_disks_that_ignore_fsync_lose_acknowledged_writes_on_power_loss(world: World, tmp_path) -> None:
     """The simulated power loss discards acknowledged writes here, which the harness's checkers must detect."""
