@@ -82,6 +82,7 @@ from holdfast.server import binary_plugins, identity, plugins
 from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
+from holdfast.server.azure_vault.engine import AzureVaultEngine
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_app import build_client_app, build_interceptor
 from holdfast.server.client_count import ClientCount
@@ -736,6 +737,7 @@ class Node:
             *PreflightPaths(
                 self._raft, self._network, self._barrier, self._plugins, self._plugin_host.settings, runtime
             ).mounts(),
+            AzureVaultEngine(self._config.azure).mount(),
             capacity_mount(self._config.node_id, self._read_limits),
             *self._versions.mounts(),
             *self._feature_level.mounts(),

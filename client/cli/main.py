@@ -27,6 +27,7 @@ COMMANDS = {
     "agent": f"{_HERE}.agent:agent",
     "audit": f"{_HERE}.audit:audit",
     "auth": f"{_HERE}.auth:auth",
+    "azure-vault": f"{_HERE}.azure_vault.commands:azure_vault",
     "completion": f"{_HERE}.completion.commands:completion",
     "delete": f"{_HERE}.logical:delete",
     "kv": f"{_HERE}.kv.commands:kv",

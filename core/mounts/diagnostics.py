@@ -49,6 +49,10 @@ A finding's path is from the root namespace, or empty if it concerns no object.
 """
 
 
+class DiagnosesAcrossMounts:
+    """The base of a system mount whose `diagnose` receives the whole transaction instead of its own view."""
+
+
 class Diagnostics:
     """Serves `sys/diagnostics`. mounted: returns the mounts of a namespace, given its mount table.
 
@@ -190,8 +194,9 @@ async def _check_mount(
         mount_max_ttl_s=config.max_lease_ttl_s,
     )
     assert mount.hooks.diagnose is not None
+    view: StorageView = txn if isinstance(mount.engine, DiagnosesAcrossMounts) else txn.view(mount.view_prefix)
     try:
-        async for finding in mount.hooks.diagnose(context, txn.view(mount.view_prefix)):
+        async for finding in mount.hooks.diagnose(context, view):
             yield finding
     except HoldfastError:
         raise
