@@ -1,6 +1,7 @@
 """All mutants."""
 
 from mutants import (
+    azure_vaults,
     batched_reads,
     clients,
     copies,
@@ -60,5 +61,6 @@ MUTANTS: tuple[Mutant, ...] = (
     *engines.MUTANTS,
     *restores.MUTANTS,
     *revocations.MUTANTS,
+    *azure_vaults.MUTANTS,
     *rollback.MUTANTS,
 )

@@ -14,6 +14,7 @@ engines:
   transform: integration/engines/test_transform_cluster.py
   transit: integration/differential/test_transit.py::test_transit
   ACME: integration/engines/test_acme_client.py
+  Azure vaults: integration/gateways/azure/test_azure_deployment.py
   HSM keys: integration/gateways/azure/test_azure_hsm.py
   regional failover of a secret: integration/gateways/aws/test_aws_regional_failover.py
   secret rotation: integration/gateways/aws/test_aws_rotation_leader_kill.py
