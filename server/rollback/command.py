@@ -6,7 +6,7 @@ import json
 import os
 import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -34,6 +34,8 @@ _EXIT_INCOMPLETE = 2
 @click.option("--seal-config", type=_PATH, help="A node's configuration, for its seal providers.")
 @click.option("--vault-backup", type=_PATH, help="The backup of Vault: an existing one, or where to save one.")
 @click.option("--dry-run", is_flag=True, help="Show what would change.")
+@click.option("--offline", is_flag=True, help="List the credentials that would be lost, without contacting Vault.")
+@click.option("--recovery-mode", is_flag=True, help="Store Holdfast's renewals in a Vault in recovery mode.")
 @click.option("--accept-findings", is_flag=True, help="Proceed although the preview has withheld or failed objects.")
 @click.option("--accept", multiple=True, help="A case that the preview names.")
 @click.option("--ignore-network-rules", is_flag=True, help="Do not disable what network rules govern.")
@@ -48,6 +50,10 @@ def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
     guard_memory()
     if flags["vault_backup"] and flags["vault_backup"].resolve() == file.resolve():
         raise InvalidArgument("-vault-backup names Holdfast's snapshot: specify a file for the backup of Vault")
+    if flags["offline"] or flags["recovery_mode"]:
+        report = asyncio.run(_prepare(file, target, flags))
+        _show(report, style)
+        return report.exit_code
     has_typed_keys = sys.stdin.isatty() and not (flags["unseal_key_file"] or flags["seal_config"])
     is_interactive = has_typed_keys and style == "table" and not flags["dry_run"]
     with (
@@ -58,15 +64,43 @@ def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
         if is_interactive:
             return run_dialog(lambda: runner.run(_run(file, snapshot, vault, flags)), flags)
         report = runner.run(_run(file, snapshot, vault, flags))
-    click.echo(json.dumps(report.as_json(), indent=2) if style == "json" else report.as_text())
+    _show(report, style)
     if report.dry_run and not flags["dry_run"] and not report.already_complete:
         flag = "-accept for each case that you do not correct, and " if report.unaccepted else ""
         raise FailedPrecondition(f"nothing was changed: review the findings above, then pass {flag}-accept-findings")
     return report.exit_code
 
 
+def _show(report: Report, style: str) -> None:
+    click.echo(json.dumps(report.as_json(), indent=2) if style == "json" else report.as_text())
+
+
+async def _prepare(path: Path, target: str, flags: dict[str, Any]) -> Report:
+    """Run one of the two steps that precede Vault's normal start."""
+    from holdfast.server.rollback.backup import Backup
+    from holdfast.server.rollback.offline import begin_run, list_losses
+    from holdfast.server.rollback.recovery import store_renewals
+    from holdfast.server.rollback.vault import Vault
+
+    if flags["recovery_mode"] and (flags["offline"] or flags["empty"]):
+        raise InvalidArgument("-recovery-mode writes to the original Vault: omit -offline and -empty")
+    if flags["recovery_mode"] and not (flags["vault_backup"] or flags["dry_run"]):
+        raise InvalidArgument("-recovery-mode needs -vault-backup, with an existing backup of Vault")
+    with (
+        closing(Vault("", "", None) if flags["offline"] else _connect(target)) as vault,
+        closing(await _open_snapshot(path, vault, flags)) as snapshot,
+    ):
+        backup = Backup(vault, flags["vault_backup"] or Path(os.devnull))
+        dry_run = flags["dry_run"] or flags["offline"]
+        run = await begin_run(snapshot, vault, backup, dry_run=dry_run, is_empty=flags["empty"])
+        if flags["offline"]:
+            return await list_losses(run, ignore_network_rules=flags["ignore_network_rules"])
+        return await _write(store_renewals(run), refusals=(FailedPrecondition,))
+
+
 async def _open_snapshot(path: Path, vault: Vault, flags: dict[str, Any]) -> Snapshot:
     from holdfast.cluster.runtime import Runtime
+    from holdfast.server.rollback.recovery import check_recovery_access
     from holdfast.server.rollback.snapshot import Snapshot
     from holdfast.server.rollback.target import check_access
     from holdfast.server.snapshots.loaded import LoadedFile
@@ -75,7 +109,10 @@ async def _open_snapshot(path: Path, vault: Vault, flags: dict[str, Any]) -> Sna
         file = LoadedFile.load(path)
     except OSError as error:
         raise InvalidArgument(f"cannot read {path}: {error.strerror}") from None
-    await check_access(vault)  # before several people enter their keys
+    if flags["recovery_mode"]:
+        await check_recovery_access(vault)
+    elif not flags["offline"]:
+        await check_access(vault)  # before several people enter their keys
     return Snapshot(file, await _root_key(file, flags["unseal_key_file"], flags["seal_config"]), Runtime())
 
 
@@ -97,10 +134,7 @@ async def _run(path: Path, snapshot: Snapshot, vault: Vault, flags: dict[str, An
 
 
 async def _carry_out(plan: Rollback, *, dry_run: bool, accept_findings: bool) -> Report:
-    import asyncio
-
     from holdfast.server.rollback.report import Report
-    from holdfast.server.rollback.vault import Rejected
 
     if plan.target.is_complete and not dry_run:
         return Report(dry_run=True, snapshot_time=plan.snapshot.metadata.created, already_complete=True)
@@ -109,8 +143,19 @@ async def _carry_out(plan: Rollback, *, dry_run: bool, accept_findings: bool) ->
         return preview
     if preview.backup:
         await plan.backup.save()
+    return await _write(plan.apply())
+
+
+async def _write(step: Awaitable[Report], refusals: tuple[type[Exception], ...] = ()) -> Report:
+    """Run a step that changes Vault. refusals: the errors that it raises only before its first write."""
+    import asyncio
+
+    from holdfast.server.rollback.vault import Rejected
+
     try:
-        return await plan.apply()
+        return await step
+    except refusals:
+        raise
     except (Exception, asyncio.CancelledError) as error:  # noqa: BLE001 - exit code 1 means that nothing changed
         is_expected = isinstance(error, HoldfastError | Rejected | asyncio.CancelledError)
         cause = (str(error) or "interrupted") if is_expected else f"unexpected {type(error).__name__}"  # without values

@@ -123,7 +123,7 @@ async def _carry_mount(namespace: Area, path: str, mount: Mount, present: dict[s
             return None
         at = path  # an interrupted run has enabled it
     area = Area(run, scope, path, at and scope.path + at, imported_path, mount)
-    if mount.kind is Kind.AUTH and any(_governs_logins(pattern, area.path) for pattern in run.denied):
+    if mount.kind is Kind.AUTH and any(governs_logins(pattern, area.path) for pattern in run.denied):
         await withhold_mount(area, "Vault cannot enforce a network rule on its logins")
         return None
     if at is None:
@@ -169,7 +169,8 @@ def _report_uncarried(namespace: Area, path: str, mount: Mount, at: str | None, 
         namespace.deny("mount", at, reason, [f"{at}*"])
 
 
-def _governs_logins(pattern: str, mount_path: str) -> bool:
+def governs_logins(pattern: str, mount_path: str) -> bool:
+    """Return whether a denied path includes a login of an auth method."""
     login = f"{mount_path}login"
     is_above = pattern.endswith("*") and login.startswith(pattern[:-1])
     return is_above or pattern.startswith((login, f"{mount_path}oidc"))

@@ -29,7 +29,7 @@ class PluginRecords:
         self._written = {key for key, value in values.items() if not self._is_imported(key, value)}
         self._has_replaced_any = len(values) - len(self._written) < len(self._imported)
         """Whether Holdfast has changed or deleted an imported record."""
-        self._is_changed = bool(self._written) or self._has_replaced_any
+        self.is_changed = bool(self._written) or self._has_replaced_any
 
     @classmethod
     async def load(cls, area: Area) -> PluginRecords:
@@ -46,7 +46,7 @@ class PluginRecords:
         """Return why Vault's records cannot be brought up to date, or "". entry: from Vault's mount table."""
         assert area.mount is not None
         assert area.mount.plugin is not None
-        if not self._is_changed:
+        if not self.is_changed:
             return ""
         if obstacle := await raw_storage.find_obstacle(area):
             return obstacle
@@ -58,7 +58,7 @@ class PluginRecords:
 
     async def carry(self, area: Area) -> None:
         """Repeat Holdfast's writes and deletions in Vault, restart the plugin, and read through it."""
-        if not self._is_changed:
+        if not self.is_changed:
             return
         await for_each(await self._list_differing(area), lambda key: self._carry_record(area, key))
         await RawStorage(area).reload()

@@ -4,26 +4,29 @@ from __future__ import annotations
 
 import base64
 import json
-import re
 from dataclasses import dataclass
 from typing import Any
 
+from holdfast.common.migration.versions import TESTED_ROLLBACKS, Version, format_releases
 from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.report import Severity
 
-TESTED_VERSIONS = ("1.21",)
-"""The releases of Vault's community edition whose record formats the tests cover."""
-
 DISABLED = "Vault's raw_storage_endpoint is not enabled"
+
+
+def find_version_obstacle(version: Version) -> str:
+    """Return why the records of a version must not be written, or "" if the tests cover their formats."""
+    if version.is_among(TESTED_ROLLBACKS):
+        return ""
+    return f"sys/raw is used only with Vault {format_releases(TESTED_ROLLBACKS)}, and the target is {version}"
 
 
 async def find_obstacle(area: Area) -> str:
     """Return why Vault's records must not be written, or "". Call it only if there is something to write."""
     vault = area.run.vault
-    version = str((await vault.status()).get("version"))
-    if re.sub(r"\.\d+$", "", version) not in TESTED_VERSIONS:
-        return f"sys/raw is used only with Vault {', '.join(TESTED_VERSIONS)}, and the target has version {version}"
+    if obstacle := find_version_obstacle(await vault.version()):
+        return obstacle
     if not await vault.has_raw_storage():
         return DISABLED
     if problem := await area.run.backup.find_obstacle():

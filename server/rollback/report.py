@@ -54,6 +54,8 @@ class Report:
     writes: int = 0
     """The number of requests that change Vault. A preview's is approximate."""
     duration_s: float = 0
+    conclusion: str = ""
+    """The last paragraph of a pass that precedes Vault's start."""
 
     @property
     def estimated_s(self) -> int:
@@ -106,7 +108,8 @@ class Report:
             "changes": [asdict(change) for change in sorted(self.changes)],
             "vault_backup": self.backup,
             "writes": self.writes,
-            "estimated_seconds": self.estimated_s if self.dry_run else None,
+            "estimated_seconds": self.estimated_s if self.dry_run and not self.conclusion else None,
+            "conclusion": self._conclude(),
             "unaccepted": self.unaccepted,
             "findings": [finding.as_json() | {"case": finding.case} for finding in sorted(self.findings)],
         }
@@ -132,6 +135,8 @@ class Report:
         return "\n\n".join(filter(None, parts))
 
     def _conclude(self) -> str:
+        if self.conclusion:
+            return self.conclusion
         if self.already_complete:
             return "Nothing was changed: this rollback is already complete, and Vault may have newer data."
         if self.dry_run:

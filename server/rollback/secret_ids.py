@@ -21,6 +21,7 @@ from holdfast.storage.paths import local_path
 
 _KIND = "secret ID"
 _NO_EXPIRY = "0001-01-01T00:00:00Z"
+_NO_HASH = "release 0.4.0 or earlier stored them without Vault's hash"
 _RECORDS_PER_ID = 2
 
 
@@ -34,7 +35,7 @@ async def carry_secret_ids(area: Area, name: str, role: Role, *, exists: bool) -
     _report_lost(area, name, len(valid.keys() & imported - present), "Vault has destroyed them")
     issued = [secret for accessor, secret in valid.items() if accessor not in imported]
     portable = [secret for secret in issued if secret.vault_hmac]
-    _report_lost(area, name, len(issued) - len(portable), "release 0.4.0 or earlier stored them without Vault's hash")
+    _report_lost(area, name, len(issued) - len(portable), _NO_HASH)
     if not portable:
         return
     if obstacle := await raw_storage.find_obstacle(area):
@@ -48,6 +49,21 @@ async def carry_secret_ids(area: Area, name: str, role: Role, *, exists: bool) -
             area.changed("create", _KIND, _label(name, secret.accessor))
     else:
         _report_lost(area, name, len(portable), "Vault does not have the role")
+
+
+async def predict_losses(area: Area, obstacle: str) -> None:
+    """Report a mount's secret IDs that cannot be copied back. obstacle: why `sys/raw` cannot be used, or ""."""
+    for name in await area.records("role"):
+        role = await approle.load_role(area.view(), name)
+        assert role is not None
+        valid = (await _load_valid(area, role)).values()
+        imported = set(area.imported(f"role/{name}/secret-id/"))
+        issued = [secret for secret in valid if secret.accessor not in imported]
+        if obstacle:
+            used = [s for s in valid if s.accessor in imported and s.uses_left and s.updated >= area.run.imported_at]
+            _report_lost(area, name, len(issued) + len(used), obstacle)
+        else:
+            _report_lost(area, name, sum(not secret.vault_hmac for secret in issued), _NO_HASH)
 
 
 async def _load_valid(area: Area, role: Role) -> dict[str, SecretId]:
@@ -68,7 +84,10 @@ def _label(name: str, accessor: str) -> str:
 
 def _report_lost(area: Area, name: str, count: int, cause: str) -> None:
     if count:
-        reason = f"{cause} ({count:,}): their holders need new ones. The role ID is the same"
+        reason = (
+            f"{cause} ({count:,}): their holders need new ones, with the same role ID. Until then, disable the"
+            " mount's user lockout in Vault, or their failed logins lock out the whole role"
+        )
         area.add(Severity.NOT_CARRIED, "secret IDs", f"role/{name}", reason)
 
 

@@ -33,17 +33,30 @@ _EXPIRY_WAIT_S = 70
 async def carry_signing_keys(namespace: Area) -> None:
     """Bring the named keys that Holdfast created or rotated up to date. Their settings must have been carried."""
     area = namespace.within("identity/")
-    for name, key in (await _load_keys(area)).items():
+    for name, key in (await load_changed_keys(area)).items():
         path = f"oidc/key/{name}"
-        if area.was_left_out(path) or (area.was_imported(path) and key.rotated < area.run.imported_at):
-            continue
         with area.carrying(_KIND, path):
             if obstacle := await raw_storage.find_obstacle(area):
-                reason = f"{obstacle}, so clients need new identity tokens, and verifiers must fetch the key set again"
-                area.add(Severity.NOT_CARRIED, _KIND, path, reason)
+                report_lost(area, name, obstacle)
                 await _rotate_out(area, name, key)
             elif mounts := await namespace.read_vault("sys/mounts"):
                 await _store(replace(area, vault_uuid=mounts["identity/"]["uuid"]), name, key)
+
+
+async def load_changed_keys(area: Area) -> dict[str, Key]:
+    """Return the named keys that Holdfast created or rotated."""
+    return {
+        name: key
+        for name, key in (await _load_keys(area)).items()
+        if not area.was_left_out(f"oidc/key/{name}")
+        and (not area.was_imported(f"oidc/key/{name}") or key.rotated >= area.run.imported_at)
+    }
+
+
+def report_lost(area: Area, name: str, obstacle: str) -> None:
+    """Report a named key whose key pairs cannot be written."""
+    reason = f"{obstacle}, so clients need new identity tokens, and verifiers must fetch the key set again"
+    area.add(Severity.NOT_CARRIED, _KIND, f"oidc/key/{name}", reason)
 
 
 async def _load_keys(area: Area) -> dict[str, Key]:

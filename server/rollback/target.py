@@ -50,16 +50,31 @@ async def check_access(vault: Vault) -> str:
     return str(token["accessor"])
 
 
-async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> Target:
-    """Raise FailedPrecondition unless the snapshot belongs into this Vault."""
-    accessor, txn = await check_access(vault), snapshot.transaction()
-    if (state := await import_state(txn)).phase is Phase.IMPORTING:
+async def check_snapshot(snapshot: Snapshot) -> None:
+    """Raise FailedPrecondition unless the snapshot has all of a cluster's data."""
+    if (await import_state(snapshot.transaction())).phase is Phase.IMPORTING:
         raise FailedPrecondition("the snapshot was taken during an import, so it is incomplete: use a later one")
     if snapshot.is_of_secondary:  # what it lacks would count as deleted
         raise FailedPrecondition(
             "the snapshot is from a replication secondary, which may lack tokens or mounts: take it at the primary,"
             " or promote a DR secondary first"
         )
+
+
+async def check_activated(snapshot: Snapshot) -> None:
+    """Raise FailedPrecondition if the snapshot may be that of a rehearsal."""
+    state = await import_state(snapshot.transaction())
+    if state.awaits_activation and not state.deactivated:
+        raise FailedPrecondition(
+            "the snapshot's cluster was never activated, so it may be a rehearsal whose old data would overwrite"
+            " Vault's: if clients did write to it, run `holdfast migrate deactivate` and take another snapshot"
+        )
+
+
+async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> Target:
+    """Raise FailedPrecondition unless the snapshot belongs into this Vault."""
+    accessor, txn = await check_access(vault), snapshot.transaction()
+    await check_snapshot(snapshot)
     manifest, cluster_id = await stored_manifest(txn), (await vault.status()).get("cluster_id")
     marker_text = (await vault.read(_MARKER_PATH) or {}).get("policy", "").strip()
     marker = marker_text.splitlines()
@@ -89,11 +104,7 @@ async def verify_target(snapshot: Snapshot, vault: Vault, *, is_empty: bool) -> 
             f"the snapshot's cluster was imported from {origin}, but {vault.address} is the cluster {cluster_id}: use"
             " the original Vault, or a new one with -empty"
         )
-    if state.awaits_activation and not state.deactivated:
-        raise FailedPrecondition(
-            "the snapshot's cluster was never activated, so it may be a rehearsal whose old data would overwrite"
-            " Vault's: if clients did write to it, run `holdfast migrate deactivate` and take another snapshot"
-        )
+    await check_activated(snapshot)
     if tokens.ACCESSORS + accessor in manifest.objects and accessor not in await tokens.valid_tokens(snapshot, ROOT):
         raise FailedPrecondition(
             "this token was revoked in Holdfast, so the rollback revokes it too: use a new one from"

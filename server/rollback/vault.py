@@ -65,7 +65,7 @@ class Vault:
 
     async def version(self) -> Version:
         """Return the product and its version."""
-        return Version.from_health(await self.send("GET", "sys/health"))
+        return Version.from_health(await self.send("GET", "sys/health", query={"standbyok": "true"}))
 
     async def download(self, path: str, output: IO[bytes]) -> None:
         """Write the body of a response to a file as it arrives. Raises Rejected and Unavailable."""
@@ -109,7 +109,7 @@ class Vault:
         body = None if data is None else json_codec.dumps(data).encode()
         response = await self._request(method, target, body)
         try:
-            content = json.loads(response.body or b"{}")
+            content = json.loads(response.body or b"{}") or {}  # recovery mode answers "null"
         except ValueError:
             content = None
         if not isinstance(content, dict):

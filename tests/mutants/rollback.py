@@ -32,7 +32,7 @@ MUTANTS = (
     Mutant(
         "rollback_accepts_snapshot_of_secondary",
         "whatever the secondary lacks is deleted from Vault",
-        Edit("server/rollback/target.py", "verify_target", "if snapshot.is_of_secondary: ...", "pass"),
+        Edit("server/rollback/target.py", "check_snapshot", "if snapshot.is_of_secondary: ...", "pass"),
         _test("test_rollback", "a_snapshot_of_a_secondary_is_rejected"),
     ),
     Mutant(
@@ -57,9 +57,9 @@ MUTANTS = (
         "an untested Vault receives records that it may misread",
         Edit(
             "server/rollback/raw_storage.py",
-            "find_obstacle",
-            're.sub(r"\\.\\d+$", "", version) not in TESTED_VERSIONS',
-            "False",
+            "find_version_obstacle",
+            "version.is_among(TESTED_ROLLBACKS)",
+            "True",
         ),
         _test("test_rollback_records", "records_are_not_written_to_an_untested_version"),
     ),
@@ -114,6 +114,30 @@ MUTANTS = (
             "False",
         ),
         _test("test_rollback_crls", "rollback_completes_only_when_the_crls_list_all_revocations"),
+    ),
+    Mutant(
+        "recovery_needs_no_backup",
+        "Vault's leases are rewritten without a backup",
+        Edit("server/rollback/recovery.py", "store_renewals", "run.backup.exists", "True"),
+        _test("test_rollback_lifetimes", "recovery_step_checks_its_preconditions"),
+    ),
+    Mutant(
+        "recovery_writes_to_any_version",
+        "an untested Vault's leases are rewritten",
+        Edit("server/rollback/recovery.py", "_check_version", "raw_storage.find_version_obstacle(version)", "None"),
+        _test("test_rollback_lifetimes", "recovery_step_checks_its_preconditions"),
+    ),
+    Mutant(
+        "recovery_cancels_revocations",
+        "a lease that Vault was revoking is valid again",
+        Edit("server/rollback/recovery.py", "_Storage.renew", "_is_being_revoked(record)", "False"),
+        _test("test_rollback_lifetimes", "queued_revocation_is_not_cancelled"),
+    ),
+    Mutant(
+        "rollback_restarts_periods",
+        "a periodic token outlives what Holdfast granted",
+        Edit("server/rollback/tokens.py", "_renew_token", 'ours.period_s > current["ttl"]', "False"),
+        _test("test_rollback_lifetimes", "periodic_token_is_not_renewed_through_the_api"),
     ),
     Mutant(
         "rollback_cleanup_revokes_imported_leases",

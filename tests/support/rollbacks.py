@@ -11,11 +11,13 @@ from typing import Any
 
 from support.command import CommandResult, Holdfast
 from support.running import Running
-from support.vault_snapshots import RaftVault
+from support.vault_snapshots import Api, RaftVault
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable
 from holdfast.server.rollback.backup import Backup, default_file
+from holdfast.server.rollback.offline import begin_run, list_losses
+from holdfast.server.rollback.recovery import check_recovery_access, store_renewals
 from holdfast.server.rollback.report import Report
 from holdfast.server.rollback.runner import Rollback
 from holdfast.server.rollback.snapshot import Snapshot, root_key_from_shares
@@ -27,7 +29,7 @@ from holdfast.server.snapshots.loaded import LoadedFile
 class InterruptedVault(Vault):
     """Loses the response to one write, and the connection with it."""
 
-    def __init__(self, vault: RaftVault, writes: float, seen: set[str] | None = None) -> None:
+    def __init__(self, vault: Api, writes: float, seen: set[str] | None = None) -> None:
         super().__init__(vault.url, vault.token, None)
         self._writes, self._seen = writes, seen
 
@@ -55,7 +57,7 @@ class SavedCluster:
         Holdfast(running)("operator raft snapshot save", str(file))
         return cls(file, tuple(running.shares))
 
-    def command(self, vault: RaftVault, *flags: str, stdin: str | None = None, **variables: str) -> CommandResult:
+    def command(self, vault: Api, *flags: str, stdin: str | None = None, **variables: str) -> CommandResult:
         """Run `holdfast migrate rollback` in a directory of its own, which must stay empty."""
         home = self.file.parent / "home"
         home.mkdir(exist_ok=True)
@@ -86,8 +88,8 @@ class SavedCluster:
         """Run one pass in this process. Raises Unavailable after `writes` writes, or one that is not in `seen`."""
 
         async def run() -> Report:
-            file, client = LoadedFile.load(self.file), InterruptedVault(vault, writes, seen)
-            snapshot = Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
+            client = InterruptedVault(vault, writes, seen)
+            snapshot = self._open()
             try:
                 target = await verify_target(snapshot, client, is_empty=is_empty)
                 saved = Backup(client, backup or await default_file(self.file, snapshot, client))
@@ -98,6 +100,37 @@ class SavedCluster:
                 client.close()
 
         return asyncio.run(run())
+
+    def list_losses(self) -> Report:
+        """Run `-offline` in this process."""
+
+        async def run() -> Report:
+            client = Vault("", "", None)
+            return await list_losses(await begin_run(self._open(), client, Backup(client, Path()), dry_run=True))
+
+        return asyncio.run(run())
+
+    def store_renewals(
+        self, vault: Api, backup: Path, *, dry_run: bool = False, writes: float = float("inf")
+    ) -> Report:
+        """Run `-recovery-mode` in this process."""
+
+        async def run() -> Report:
+            client = InterruptedVault(vault, writes)
+            try:
+                await check_recovery_access(client)
+                return await store_renewals(
+                    await begin_run(self._open(), client, Backup(client, backup), dry_run=dry_run)
+                )
+            finally:
+                await asyncio.get_running_loop().shutdown_default_executor()
+                client.close()
+
+        return asyncio.run(run())
+
+    def _open(self) -> Snapshot:
+        file = LoadedFile.load(self.file)
+        return Snapshot(file, root_key_from_shares(file, self.shares), Runtime())
 
 
 def cut_over(vault: RaftVault, running: Running, file: Path, code: int = 0) -> None:

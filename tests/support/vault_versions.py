@@ -8,13 +8,20 @@ from collections.abc import Iterator
 from datetime import datetime, timedelta
 from pathlib import Path
 
+import pytest
 from support.consul_server import TOKEN, Consul, consul_server
 from support.prerequisites import require
 from support.running import eventually
 from support.vault_snapshots import Api, RaftVault
 
-VERSIONS = ("1.1", "1.19", "1.21", "2.0")
+from holdfast.common.migration.versions import TESTED_IMPORTS, TESTED_ROLLBACKS, format_number
+
+VERSIONS = tuple(map(format_number, TESTED_IMPORTS))
 OLDEST = VERSIONS[0]
+ROLLBACK_TARGETS = [
+    pytest.param(version, marks=() if version == "1.21" else pytest.mark.exhaustive)
+    for version in map(format_number, TESTED_ROLLBACKS)
+]
 
 
 def vault_program(version: str) -> str:

@@ -62,6 +62,12 @@ def deactivate(app: App, *, yes: bool) -> None:
     help="An existing backup of Vault, or where to save its Raft snapshot. Default: beside Holdfast's snapshot.",
 )
 @click.option("--dry-run", is_flag=True, help="Compare Vault with the snapshot and show the report. Change nothing.")
+@click.option("--offline", is_flag=True, help="List the credentials that would be lost. Vault can stay stopped.")
+@click.option(
+    "--recovery-mode",
+    is_flag=True,
+    help="Only store Holdfast's renewals, in a Vault that runs with -recovery. VAULT_TOKEN is its recovery token.",
+)
 @click.option("--accept-findings", is_flag=True, help="Proceed although the preview has disabled or failed objects.")
 @click.option(
     "--accept",
@@ -80,6 +86,9 @@ def rollback(app: App, /, file: str, **flags: Any) -> None:
     old data, or a new one. VAULT_TOKEN must be an orphan root token of it. No Holdfast cluster is contacted, but the
     server must be installed here. Follow the migration guide: the order of the steps matters.
 
+    A restarted Vault revokes what has expired by its old data. So run -offline first: it says whether any credential
+    needs -recovery-mode.
+
     The command prompts once for Holdfast's unseal keys, then asks about each finding and offers to retry. Without a
     terminal, it reads the keys from standard input. No plaintext is written to disk. After an interruption, run the
     same command again.
@@ -94,6 +103,8 @@ def rollback(app: App, /, file: str, **flags: Any) -> None:
 
     \b
     Examples:
+      holdfast migrate rollback -offline final.hfsnap
+      holdfast migrate rollback -recovery-mode -vault-backup=final.snap final.hfsnap
       holdfast migrate rollback -dry-run final.hfsnap
       holdfast migrate rollback -target=https://vault-1.example:8200 final.hfsnap
       holdfast migrate rollback -empty -seal-config=/etc/holdfast/node.yaml final.hfsnap

@@ -20,7 +20,9 @@ from support.running import configured, eventually, running_cluster
 from support.terminal import run_in_terminal
 from support.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault_versions import ROLLBACK_TARGETS, vault_program
 
+from holdfast.common.migration.versions import Version
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.server.rollback import raw_storage, runner, signing_keys
 from holdfast.server.rollback.raw_storage import RawStorage
@@ -123,12 +125,12 @@ def change_vault(vault: RaftVault, held: SimpleNamespace) -> None:
 
 
 @contextlib.contextmanager
-def migrated(directory: Path) -> Iterator[SimpleNamespace]:
+def migrated(directory: Path, version: str = "1.21") -> Iterator[SimpleNamespace]:
     """Yield Vault, the deactivated cluster and its snapshot, after changes on both sides."""
     checksum = plugins.install(directory / "plugins", plugins.SECRETS)
     settings = configured(plugin_directory=str(directory / "plugins"), plugin_allow_node_user=True)
     with (
-        raft_vault(settings=f'plugin_directory = "{directory / "plugins"}"') as vault,
+        raft_vault(vault_program(version), settings=f'plugin_directory = "{directory / "plugins"}"') as vault,
         running_cluster(1, settings) as running,
         contextlib.closing(Api.of_cluster(running)) as cluster,
     ):
@@ -169,12 +171,12 @@ def copied_kinds(report: Report) -> set[str]:
     return written & {"secret ID", "signing key", "plugin record"}
 
 
-@pytest.fixture(scope="module")
-def returned(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
+@pytest.fixture(scope="module", params=ROLLBACK_TARGETS)
+def returned(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
     directory = tmp_path_factory.mktemp("rollback")
-    with migrated(directory) as held:
+    with migrated(directory, request.param) as held:
         saved, vault = held.saved, held.vault
-        with with_status(version="1.22.0"):
+        with mock.patch.object(InterruptedVault, "version", return_value=Version((1, 22, 0))):
             held.untested = saved.run(vault, dry_run=True)
         with with_status(storage_type="consul"):
             held.without_backup = saved.run(vault, dry_run=True)
@@ -204,6 +206,15 @@ def test_only_new_policy_rules_gain_denials(returned: SimpleNamespace) -> None:
 
 def test_records_are_not_written_to_an_untested_version(returned: SimpleNamespace) -> None:
     assert (copied_kinds(returned.untested), len(copied_kinds(returned.preview))) == (set(), 3)
+
+
+def test_offline_preview_names_what_an_untested_version_loses(returned: SimpleNamespace) -> None:
+    def losses(report: Report) -> set[tuple[str, str]]:
+        return {(item.kind, item.name) for item in report.findings if item.severity == "not_carried"}
+
+    with mock.patch.object(raw_storage, "TESTED_ROLLBACKS", ()):
+        assert losses(returned.saved.list_losses()) == losses(returned.untested)
+    assert {kind for kind, _ in losses(returned.saved.list_losses())} == {"tokens", "access keys", "lease"}
 
 
 def test_records_are_not_written_without_a_backup(returned: SimpleNamespace) -> None:
@@ -272,7 +283,7 @@ def test_revoke_leases_runs_a_plugin_only_for_holdfasts_own_leases(returned: Sim
 
 @pytest.mark.exhaustive
 def test_withdrawn_key_is_rotated_out_without_raw_storage(tmp_path: Path) -> None:
-    with migrated(tmp_path) as held, mock.patch.object(raw_storage, "TESTED_VERSIONS", ()):
+    with migrated(tmp_path) as held, mock.patch.object(raw_storage, "TESTED_ROLLBACKS", ()):
         report = held.saved.run(held.vault, accepted=held.saved.run(held.vault, dry_run=True).unaccepted)
         assert not report.is_incomplete, report.as_text()
         assert {name for name, token in held.tokens.items() if verifies(held.vault, token)} == {"retired"}
