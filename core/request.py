@@ -14,6 +14,9 @@ from holdfast.storage.redacted import Redacted
 PATH_BYTES_MAX = 1024
 """The maximum length of a logical path, in UTF-8 bytes."""
 
+BEARER_LOGINS = "logins with a bearer token"
+"""The `Request.needs` of a managed identity's login, which another auth method could take for an ordinary one."""
+
 
 class Operation(enum.StrEnum):
     """The operation of a request, which determines the capability that it requires."""

@@ -168,6 +168,11 @@ MatchedClaims = Mapping[str, Sequence[str]]
 def check(role: Role, claims: Mapping[str, Any], issuer: str, now: datetime) -> MatchedClaims:
     """Validate the times and bound claims of a JWT, and return the values that matched. Raises LoginRejected."""
     _check_times(role, claims, now.timestamp())
+    return check_bindings(role, claims, issuer)
+
+
+def check_bindings(role: Role, claims: Mapping[str, Any], issuer: str = "") -> MatchedClaims:
+    """Validate a JWT's claims like `check`, except for the times."""
     names = ("iss", "sub", "aud", *role.bound_claims)
     return check_bound(role, {name: _claim_strings(claim(claims, name)) for name in names}, issuer)
 

@@ -1,6 +1,7 @@
 """The configuration, roles and logins of the `jwt` and `oidc` auth methods (RFC 7519). The API is Vault's.
 
 config         the key source (`key_source.Config`)
+config/bearer  see `bearer.py`
 keys           the fetched JWKS (`key_source.Fetched`); keys-<index> for each of jwks_pairs
 posted/        see `posted.py`
 roles/<name>   a role (`claims.Role`)
@@ -10,6 +11,7 @@ A rejected client gets a generic error. `explain/<role>` gives the reason to cal
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
@@ -26,9 +28,10 @@ from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_handler, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
-from holdfast.auth.jwt import browser, device, posted, providers, userinfo
+from holdfast.auth.jwt import bearer, browser, device, posted, providers, userinfo
 from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
+    Boolean,
     FeatureLevel,
     Field,
     HandlerContext,
@@ -52,6 +55,7 @@ from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
+from holdfast.core.request import BEARER_LOGINS
 from holdfast.proto.errors import InvalidArgument
 
 _REJECTED = "the JWT is expired, is not signed by a trusted issuer, or does not match the role"
@@ -88,7 +92,12 @@ _EXPLAIN: Mapping[str, Field] = {
         "Access token with which the azure provider fetches the groups.", bytes_max=PEM_BYTES_MAX, secret=True
     ),
 }
-_LOGIN = {"role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE), **_EXPLAIN}
+_IS_BEARER = Boolean("Log in as the Azure Key Vault API does: config/bearer selects the role.", default=False)
+_LOGIN = {
+    "role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE),
+    **_EXPLAIN,
+    "bearer": _IS_BEARER,
+}
 
 
 class JwtMethod:
@@ -101,7 +110,7 @@ class JwtMethod:
     type = "jwt"
     presentation = EnginePresentation(response_fields=unmasked("accepted reason"))
     attention = (check_trusted("config", key_source.Config, lambda config: config.ca_pem),)
-    sole_routes = ("config", "explain/{role}", "role", "role/{role}")
+    sole_routes = ("config", bearer.PATH, "explain/{role}", "role", "role/{role}")
 
     @property
     def connection_probe(self) -> Probe:
@@ -111,6 +120,7 @@ class JwtMethod:
     def paths(self) -> Sequence[PathSpec]:
         return (
             _SETTINGS.spec(),
+            _BEARER.settings.spec(),
             PathSpec(
                 "import/config",
                 {Operation.UPDATE: OperationSpec(_import_config, "Import the configuration.", CONFIG, imports=True)},
@@ -132,7 +142,7 @@ class JwtMethod:
                 captures=_ROLES.captures,
                 caseless=True,
             ),
-            login_path(_REJECTED, _login, _LOGIN, "Log in with a JWT."),
+            dataclasses.replace(login_path(_REJECTED, _login, _LOGIN, "Log in with a JWT."), serves=BEARER_LOGINS),
             PathSpec(
                 "oidc/auth_url",
                 {
@@ -192,9 +202,16 @@ class JwtMethod:
             yield finding
         async for finding in _ROLES.diagnose(view):
             yield finding
+        async for finding in _BEARER.diagnose(view):
+            yield finding
 
     async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
-        """Return the role that a login names, or the default role."""
+        """Return the role that a login names, that its bearer token selects, or the default role."""
+        if _IS_BEARER.read(ctx.data.get("bearer") or False, "bearer"):
+            try:
+                return await _BEARER.select(view, ctx.data.get("jwt", "")[:PEM_BYTES_MAX])
+            except LoginRejected:
+                return ""
         return str(ctx.data.get("role") or (await _config(view)).default_role)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
@@ -222,6 +239,9 @@ class OidcMethod(JwtMethod):
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
+    if ctx.data["bearer"]:
+        name = await _BEARER.select(view, ctx.data["jwt"])
+        return bearer.for_one_request(await _authenticate(ctx, view, config, name))
     return await _authenticate(ctx, view, config, _role_name(ctx.data["role"], config))
 
 
@@ -502,6 +522,7 @@ class _JwtRoles(Roles[Role]):
 
 
 _ROLES = _JwtRoles(Role, {}, _check, resets=["bound_claims_type"])
+_BEARER = bearer.BearerRoles(_ROLES)
 
 
 _SETTINGS = Settings(

@@ -62,7 +62,7 @@ _MEMBERSHIP = {
     "delete": ["update /sys/storage/raft/remove-peer"],
 }
 _PROMOTION = {"update": ["update /sys/replication/performance/secondary/promote"]}
-_EXPLAIN = (Extension("explain", {"update": ["read role/{role}"]}),)
+_JWT = (Extension("config/bearer", _settings("config")), Extension("explain", {"update": ["read role/{role}"]}))
 
 _STATELESS = "it neither reveals nor changes stored data"
 _DELEGATES = "the handler authorizes what it does for the caller on Vault's routes"
@@ -108,8 +108,8 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension(f"role/{{role_name}}/token-{name}")
         for name in ("explicit-max-ttl", "no-default-policy", "period", "policies", "type")
     ),
-    "auth/jwt": _EXPLAIN,
-    "auth/oidc": _EXPLAIN,
+    "auth/jwt": _JWT,
+    "auth/oidc": _JWT,
     "auth/token": (Extension("access-key"),),
     "sys": (
         Extension("access-analysis", {"update": [_READ_POLICIES, "list /auth/token/accessors"]}),

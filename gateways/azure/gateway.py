@@ -12,8 +12,9 @@ from holdfast.core.request import Operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.azure import certificates, keys, login, secrets
 from holdfast.gateways.azure.config import AzureConfig, resolve_host
-from holdfast.gateways.azure.errors import challenge, error_response
+from holdfast.gateways.azure.errors import challenge, claims_challenge, error_response
 from holdfast.gateways.azure.letter_case import serve_in_any_case
+from holdfast.gateways.azure.managed_identity import exchange_jwt
 from holdfast.gateways.azure.requests import AzureRequest, bearer_of, call_of, check_version, header, path_of, query_of
 from holdfast.gateways.azure.vault import AzureResponse, Handle, Vault, unsupported_path
 from holdfast.gateways.common.accesses import AccessTracker
@@ -63,7 +64,8 @@ class AzureGateway:
                 response = error_response(error, kind, scope["method"])
                 if isinstance(error, Unauthenticated):
                     vault_host = resolve_host(header(scope["headers"], b"host"), self._places)
-                    response = response._replace(headers=(challenge(vault_host),))
+                    build = claims_challenge if bearer_of(scope["headers"]) else challenge
+                    response = response._replace(headers=(build(vault_host),))
                 body = _encode(response)
             headers = [*_HEADERS, *response.headers, (b"content-length", b"%d" % len(body))]
             if response.body is not None:
@@ -101,6 +103,7 @@ class AzureGateway:
         return await login.serve(self._handle, self._places, request, call)
 
     async def _respond(self, request: AzureRequest, call: Call) -> AzureResponse:
+        call = await exchange_jwt(self._handle, self._places, call)
         if is_large(request.body):
             await self._bodies.authenticate(call, Operation.UPDATE, request.path[0])
         return await serve_in_any_case(Vault(self._handle, call, request, self._places), _SERVED[request.path[0]])

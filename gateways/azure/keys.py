@@ -166,7 +166,7 @@ async def serve_random_bytes(vault: Vault) -> AzureResponse:
 
 async def _create(vault: Vault, name: str) -> AzureResponse:
     new = vault.asked.parameters(NewKey)
-    if new.public_exponent not in (None, 65537):
+    if new.public_exponent not in (None, 0, 65537):  # the Java SDK sends 0 for the default
         raise InvalidArgument("public_exponent must be 65537", field="public_exponent")
     data = _attributes(new.attributes, new.tags, new.key_ops, new.release_policy)
     kind = jwk.type_of(new.kty, new.key_size, new.crv or "")

@@ -160,6 +160,8 @@ JWT = Conformance(
         Sample("update", "role/ci", {"user_claim": "sub", "bound_audiences": "holdfast", "token_policies": "ci"}),
         Sample("update", "role/ci", {"bound_claims": {"env": "prod"}, "groups_claim": "groups"}),
         Sample("update", "login", {"role": "ci", "jwt": _SHOWN}, rejected=Unauthenticated),
+        Sample("update", "config/bearer", {"roles": []}),
+        Sample("read", "config/bearer", answers={"roles": []}),
         Sample("update", "explain/ci", {"jwt": _SHOWN}, answers={"accepted": False}),
         Sample("update", "role/ci", {"bound_claims": {}}),
         Sample("update", "login", {"role": "ci", "jwt": _SHOWN}, rejected=Unauthenticated),  # it has no groups claim

@@ -5,6 +5,7 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
+from support.azure_in_process import new_vault
 from support.core_node import CoreNode
 from support.gateway import Meter
 
@@ -64,9 +65,17 @@ async def test_missing_token_gets_authentication_challenge() -> None:
     for token in ("", "unknown"):
         status, headers, body = await told(node, "GET", f"/secrets/db?{VERSION}", token=token)
         assert (status, body["error"]["code"]) == (401, "Unauthorized")
-        assert headers["www-authenticate"] == (
+        challenge, _, claims = headers["www-authenticate"].partition(', error="insufficient_claims", claims=')
+        assert challenge == (
             'Bearer authorization="https://prod.vault.example.com/adfs", resource="https://vault.example.com"'
         )
+        assert bool(claims) == bool(token), "only a request for claims makes a client replace its cached token"
+
+
+@pytest.mark.parametrize(("exponent", "status"), [(0, 200), (3, 400)])
+async def test_zero_selects_the_default_public_exponent(exponent: int, status: int) -> None:
+    azure = await new_vault()
+    assert (await azure("POST", "/keys/java/create", {"kty": "RSA", "public_exponent": exponent}))[0] == status
 
 
 class Listening:
