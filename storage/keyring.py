@@ -314,6 +314,10 @@ class Keyring:
         """Return the keyed hash (HMAC-SHA-256, truncated to 16 bytes) of a request id, for the state machine."""
         return hmac.digest(self._open().request_key, material, "sha256")[:REQUEST_KEY_BYTES]
 
+    def derive_key(self, path: str) -> bytes:
+        """Return a key that depends only on a path and on the request key, so it survives rotations and restores."""
+        return hmac.digest(self._open().request_key, b"derived-key:" + path.encode(), "sha512")[:KEY_BYTES]
+
     def close(self) -> None:
         """Drop the keys and the ciphers. Idempotent."""
         self._keys = None

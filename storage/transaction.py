@@ -344,6 +344,10 @@ class Transaction:
         """Return the encrypted storage key of a path. Retain it no longer than a cached value."""
         return self._key(path)
 
+    def derive_key(self, path: str) -> bytes:
+        """Return the same secret key for a path throughout the cluster's life (`Keyring.derive_key`)."""
+        return self._barrier.keyring.derive_key(path)
+
     def put(self, path: str, value: bytes) -> None:
         """Store plaintext at a path. Raise InvalidArgument if the transaction's writes exceed MAX_BATCH_BYTES."""
         self._write(self._key(path), value)

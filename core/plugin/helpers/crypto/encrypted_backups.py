@@ -1,6 +1,9 @@
 """Opaque backups of single objects, encrypted under a key that never leaves the mount.
 
 They can be restored only to the same mount, while it exists. Use snapshots to back up a whole cluster.
+
+The key is derived from the keyring and the mount's UUID, so a snapshot or a secondary from before the first backup has
+it too. It is also stored, because earlier releases use only a stored key, which they generate at random.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from holdfast.core.plugin.contract import Compute, HandlerContext, StorageView
 from holdfast.core.request import Operation
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.bad_records import UndecodableRecord
+from holdfast.storage.view import View, transaction_of
 
 BACKUP_BYTES_MAX = 1024 * 1024
 """The maximum size of a backup, which must fit in a request."""
@@ -37,12 +41,12 @@ class BackupContext(Protocol):
 async def encrypt_backup(context: BackupContext, view: StorageView, path: str, kind: str, content: bytes) -> bytes:
     """Return an encrypted backup. Raises FailedPrecondition if the content is too large.
 
-    path: the storage path of the mount's backup key, which is generated on first use.
+    path: the storage path of the mount's backup key, which is stored on first use.
     kind: the type of object; the backup can be restored only as that type.
     """
     key = await _key(view, path)
     if key is None:
-        key = context.random_bytes(_KEY_BYTES)
+        key = _derive_key(view, path) or context.random_bytes(_KEY_BYTES)
         view.put(path, key)
     nonce = context.random_bytes(_NONCE_BYTES)
     packed = await context.compute(zlib.compress, content) if len(content) <= _UNPACKED_BYTES_MAX else content
@@ -54,9 +58,10 @@ async def encrypt_backup(context: BackupContext, view: StorageView, path: str, k
 
 async def decrypt_backup(view: StorageView, path: str, kind: str, backup: bytes) -> bytes:
     """Decrypt a backup. Raises InvalidArgument unless this mount created it for this kind of object."""
-    key = await _key(view, path)
+    keys = [await _key(view, path), _derive_key(view, path)]
     nonce, text = backup[1 : 1 + _NONCE_BYTES], backup[1 + _NONCE_BYTES :]
-    if key is not None and backup.startswith(_FORMAT) and len(nonce) == _NONCE_BYTES:
+    is_well_formed = backup.startswith(_FORMAT) and len(nonce) == _NONCE_BYTES
+    for key in filter(None, keys if is_well_formed else ()):
         try:
             return zlib.decompressobj().decompress(
                 AESGCM(key).decrypt(nonce, text, _FORMAT + kind.encode()), _UNPACKED_BYTES_MAX
@@ -72,6 +77,11 @@ async def check_may_create(ctx: HandlerContext, path: str) -> None:
         raise PermissionDenied(
             "permission denied: the token's policies do not allow creating the object in this backup"
         )
+
+
+def _derive_key(view: StorageView, path: str) -> bytes | None:
+    """Return the mount's derived key, or None for a view that no node provided."""
+    return transaction_of(view).derive_key(f"{view.prefix}/{path}") if isinstance(view, View) else None
 
 
 async def _key(view: StorageView, path: str) -> bytes | None:
