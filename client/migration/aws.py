@@ -35,11 +35,15 @@ class AwsSource:
 
     def inventory(self) -> Inventory:
         with _translate_errors():
-            pages = self._client.get_paginator("list_secrets").paginate()
-            self._known = {
+            pages = self._client.get_paginator("list_secrets").paginate(IncludePlannedDeletion=True)
+            listed = {
                 entry["Name"]: entry for page in pages for entry in page["SecretList"] if self._names.has(entry["Name"])
             }
+        self._known = {name: entry for name, entry in listed.items() if not entry.get("DeletedDate")}
         items, left_out = self._names.items(list(self._known))
+        for name in sorted(listed.keys() - self._known.keys()):
+            reason = "this secret is scheduled for deletion, and is not copied: restore it in AWS first, if you need it"
+            left_out.append(Finding(Severity.LEFT_OUT, "deleted secret", name, reason))
         for name, secret in sorted(self._known.items()):
             if (owner := secret.get("OwningService")) or secret.get("RotationEnabled"):
                 reason = f"{f'{owner} manages' if owner else 'AWS rotates'} this secret, so the copy will become stale"
@@ -62,6 +66,7 @@ class AwsSource:
             changes.append(f"its name is {name} (-keep-names preserves it)")
         if len(versions) < len(listed):
             changes.append(f"the {PENDING} version of an unfinished rotation is missing")
+        changes += self._find_omitted_settings(description)
         return Secret(
             [self._to_version(description["ARN"], number, entry) for number, entry in enumerate(versions, 1)],
             settings(notes),
@@ -69,6 +74,22 @@ class AwsSource:
             stages,
             changes,
         )
+
+    def _find_omitted_settings(self, description: Mapping[str, Any]) -> Iterator[str]:
+        if description.get("KmsKeyId"):
+            yield "its KMS key no longer restricts access"
+        if description.get("PrimaryRegion"):
+            yield "its replication to other regions is not copied"
+        try:
+            with _translate_errors():
+                policy = self._client.get_resource_policy(SecretId=description["ARN"]).get("ResourcePolicy")
+        except Unavailable:
+            raise
+        except HoldfastError:
+            yield "any resource policy is not copied (checking for one needs secretsmanager:GetResourcePolicy)"
+        else:
+            if policy:
+                yield "its resource policy is not copied"
 
     def _versions(self, arn: str) -> Iterator[Mapping[str, Any]]:
         more: dict[str, str] = {}

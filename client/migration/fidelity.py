@@ -13,7 +13,8 @@ from holdfast.proto.errors import NotFound
 CURRENT = "AWSCURRENT"
 
 CHANGED = "changed for AWS clients:"
-"""Precedes the changes in an entry's note."""
+CHANGED_FOR_AZURE = "changed for Azure clients:"
+"""Each precedes the changes in an entry's note."""
 
 
 def reads_as(exact: Mapping[str, str], data: Mapping[str, Any]) -> bool:

@@ -34,6 +34,10 @@ class Version:
     """Reads the source's string as `text`, or its bytes in base64 as `binary`. Returns None if the data is gone."""
     authors: Mapping[str, Any] = field(default_factory=dict)
     """Vault's `created_by` and `deleted_by`, if the source recorded them."""
+    attributes: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    """For an exact copy from Azure: the parameters of the KV engine's `attributes/`, with times as datetime or None."""
+    updated: datetime | None = None
+    """When the attributes last changed."""
 
 
 @dataclass(frozen=True)
@@ -58,6 +62,11 @@ class Secret:
     changes: Sequence[str] = ()
     """What the source's clients will find changed in the target, such as the name."""
     last_updated_by: Mapping[str, str] | None = None
+
+    @property
+    def has_attributes(self) -> bool:
+        """Whether the versions are to be copied with their attributes (`exact_copy.py`)."""
+        return any(version.attributes for version in self.versions)
 
 
 @dataclass(frozen=True)

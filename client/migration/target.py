@@ -13,7 +13,8 @@ from functools import cached_property
 from typing import Any
 
 from holdfast.client.durations import format_duration
-from holdfast.client.migration.fidelity import CHANGED, CURRENT, find_changes, reads_as
+from holdfast.client.migration.exact_copy import ExactCopy
+from holdfast.client.migration.fidelity import CHANGED, CHANGED_FOR_AZURE, CURRENT, find_changes, reads_as
 from holdfast.client.migration.model import Document, Listing, Secret, Settings, Version, digest
 from holdfast.client.migration.references import replace_ids
 from holdfast.client.migration.verification.stores import ClusterStore
@@ -158,6 +159,8 @@ class Target:
         place = mount.rstrip("/"), path.removeprefix(mount)
         if not self._mounts[mount]:
             return self._copy_unversioned(path, secret)
+        if secret.has_attributes:
+            return self._copy_exactly(ExactCopy(self._client, *place), secret)
         outcome, note = self._copy_versioned(*place, secret)
         changes = list(secret.changes)
         if secret.stages and (outcome is Outcome.SAME or (self._write and outcome is not Outcome.DIFFERS)):
@@ -248,7 +251,7 @@ class Target:
         return "; ".join(warnings)
 
     def _copy_unversioned(self, path: str, secret: Secret) -> tuple[Outcome, str]:
-        if len(secret.versions) > 1 or secret.settings != Settings():
+        if len(secret.versions) > 1 or secret.settings != Settings() or secret.has_attributes:
             raise FailedPrecondition(
                 "the target mount is not versioned: enable versioning with `holdfast kv enable-versioning`"
             )
@@ -265,6 +268,23 @@ class Target:
         if self._write and outcome is not Outcome.DIFFERS:
             self._client.logical.write(path, data)
         return outcome, "" if outcome is not Outcome.DIFFERS else "the target has other data"
+
+    def _copy_exactly(self, copy: ExactCopy, secret: Secret) -> tuple[Outcome, str]:
+        plan = copy.compare(secret, compare_values=not self._trust_times)
+        if plan.obstacle:
+            return Outcome.DIFFERS, f"{plan.obstacle}: purge the target's secret to copy it again, or use -exclude"
+        if plan.has_other_data or plan.outdated:
+            if not self._overwrite:
+                other = "another current version" if plan.has_other_data else "other attributes or tags"
+                return Outcome.DIFFERS, f"the target has {other}"
+            outcome = Outcome.OVERWRITTEN
+        elif plan.missing:
+            outcome = Outcome.UPDATED if plan.newest else Outcome.COPIED
+        else:
+            outcome = Outcome.SAME
+        if self._write:
+            copy.apply(plan)
+        return outcome, f"{CHANGED_FOR_AZURE} {', '.join(secret.changes)}" if secret.changes else ""
 
     def _copy_versioned(self, mount: str, path: str, secret: Secret) -> tuple[Outcome, str]:
         try:

@@ -27,6 +27,7 @@ class KeyVault:
     """The state of the fake vault.
 
     secrets: the versions by name, oldest first, each with `value` and its other API fields.
+    others: the names in the other collections, such as `keys`; None if listing one is forbidden.
     busy: how many of the next requests get status 429.
     """
 
@@ -34,6 +35,7 @@ class KeyVault:
     ca_file: Path
     secrets: dict[str, list[dict[str, Any]]] = field(default_factory=dict)
     busy: int = 0
+    others: dict[str, list[str] | None] = field(default_factory=dict)
 
     def put(self, name: str, value: str, created: int, *, enabled: bool = True, **more: Any) -> None:
         """Add a version. more: contentType, tags, managed, and nbf and exp of its attributes."""
@@ -44,8 +46,14 @@ class KeyVault:
         versions.append({"value": value, "id": path, "attributes": attributes, **more})
 
     def answer(self, path: str, skip: int) -> tuple[int, Any]:
-        """The status and the body for a path below /secrets."""
-        match path.strip("/").split("/")[1:]:
+        """The status and the body for a path."""
+        collection, *rest = path.strip("/").split("/")
+        match rest:
+            case [] if collection != "secrets":
+                if (names := self.others.get(collection, [])) is None:
+                    return 403, {"error": {"code": "Forbidden"}}
+                kind = collection.removeprefix("deleted")
+                found = [{"kid" if kind == "keys" else "id": f"{self.address}/{kind}/{name}"} for name in names]
             case []:
                 found = [{**known[-1], "id": f"{self.address}/secrets/{name}"} for name, known in self.secrets.items()]
             case [name, "versions"] if name in self.secrets:

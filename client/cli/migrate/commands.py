@@ -192,15 +192,19 @@ def aws(
 
 @migrate.command(cls=Command, context_settings=SETTINGS)
 @click.option("--source", required=True, metavar="URL", help="URL of the key vault: https://NAME.vault.azure.net.")
+@click.option("--exact", is_flag=True, help="Preserve strings, version IDs, content types and dates for the Azure API.")
 @_text_field
 @_options
 @pass_app
-def azure(app: App, source: str, text_field: str, options: MigrateOptions) -> int:
+def azure(app: App, source: str, text_field: str, options: MigrateOptions, *, exact: bool = False) -> int:
     """Copy secrets from Azure Key Vault.
 
     Credentials come from `az login`, a managed identity, or AZURE_CLIENT_ID, AZURE_TENANT_ID and AZURE_CLIENT_SECRET. A
     secret that is a JSON object keeps its keys. Any other string is stored under the -text-field key. Tags, the content
     type and timestamps become custom metadata. -path filters by name prefix.
+
+    Use -exact if applications keep using Azure's SDKs: they then read each version byte for byte, with its ID,
+    attributes and tags. The report names the keys, certificates and deleted objects, which are not copied.
 
     \b
     Examples:
@@ -209,10 +213,13 @@ def azure(app: App, source: str, text_field: str, options: MigrateOptions) -> in
     """
     from holdfast.client.cli.migrate.sources import azure_client
 
+    if exact and text_field != "value":
+        raise click.UsageError("-exact stores each string unchanged, so it cannot be combined with -text-field.")
     with azure_client(source) as client:
-        from holdfast.client.migration.azure import AzureSource
+        from holdfast.client.migration.azure import AzureSource, ExactAzureSource
 
-        return _run(app, AzureSource(client, _names(options, text_field)), options)
+        source_type = ExactAzureSource if exact else AzureSource
+        return _run(app, source_type(client, _names(options, text_field)), options)
 
 
 def _names(options: MigrateOptions, text_field: str, *, keep_names: bool = False) -> CloudSelection:

@@ -25,7 +25,7 @@ def aws(server: MotoServer, monkeypatch: pytest.MonkeyPatch) -> Any:
     for name, value in (ENVIRONMENT | {"AWS_REGION": REGION, "AWS_ENDPOINT_URL": server.endpoint}).items():
         monkeypatch.setenv(name, value)
     client = server.client("secretsmanager")
-    for page in client.get_paginator("list_secrets").paginate():
+    for page in client.get_paginator("list_secrets").paginate(IncludePlannedDeletion=True):
         for secret in page["SecretList"]:
             client.delete_secret(SecretId=secret["ARN"], ForceDeleteWithoutRecovery=True)
     return client
@@ -131,6 +131,16 @@ def test_listing_is_paginated_and_filtered_by_prefix(holdfast: Holdfast, aws: An
     expected = sum(number % 2 and not str(number).startswith("1") for number in range(120))
     assert counted == {"mount copied": 1, "secret copied": expected}
     assert holdfast("kv get -field=password fresh/kv/many-33") == "x"
+
+
+def test_deleted_secrets_and_restrictions_that_stay_in_aws_are_named(holdfast: Holdfast, aws: Any) -> None:
+    aws.create_secret(Name="guarded", SecretString="1", KmsKeyId="alias/shop")
+    aws.put_resource_policy(SecretId="guarded", ResourcePolicy='{"Version": "2012-10-17", "Statement": []}')
+    aws.create_secret(Name="deleted", SecretString="2")
+    aws.delete_secret(SecretId="deleted")
+    report = holdfast("migrate aws -to=secret/rest")
+    assert "its KMS key no longer restricts access, its resource policy is not copied" in report
+    assert "deleted: this secret is scheduled for deletion" in report
 
 
 def test_path_collisions_are_reported(holdfast: Holdfast, aws: Any) -> None:
