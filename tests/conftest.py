@@ -22,7 +22,7 @@ from holdfast.core.audit.broker import AuditBroker
 pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.modes", "tiers.durations"]
 
 # These suites start a contained machine, and are collected only when the command line names them.
-collect_ignore = ["pods", "systemd"]
+collect_ignore = ["azure_clients", "pods", "systemd"]
 
 # Examples are deterministic, so a new failure is caused by the change under test. `make test-all` runs more examples,
 # and --hypothesis-profile=explore draws random ones.

@@ -40,6 +40,9 @@ _FILES = {
     "vault-test-plugin": [_VENV / "vault-test-plugin"],
     "vault-plugin-secrets-kv": [_VENV / "vault-plugin-secrets-kv"],  # built by `make test-exhaustive`
     "vault-client-rust": [_VENV / "rust/debug/vault-client-rust"],  # built by `make test-exhaustive`
+    "azure-cli": [_VENV / "azure-cli/bin/az"],  # these three are installed by `make test-azure-clients`
+    "azure-java": [_VENV / "azure-java"],
+    "azure-node-modules": [ROOT / "tests/clients/azure/node_modules"],
     "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-aws": [_VENV / "terraform-aws/plugins"],  # installed by `make test-exhaustive`
     "docker-compose": [_VENV / "compose/bin/docker-compose"],  # installed by `make test-exhaustive`

@@ -7,11 +7,14 @@ from pathlib import Path
 
 
 class RecordingRelay:
-    """Listens on a free loopback port, passes sessions on to `target_port`, and appends both directions to a file."""
+    """Listens on a free loopback port, passes sessions on to `target_port`, and appends both directions to a file.
 
-    def __init__(self, target_port: int, recording: Path) -> None:
-        self._target_port = target_port
-        self._listener = socket.create_server(("127.0.0.1", 0))
+    listener: a socket to accept sessions on instead.
+    """
+
+    def __init__(self, target_port: int, recording: Path, listener: socket.socket | None = None) -> None:
+        self.target_port = target_port
+        self._listener = listener or socket.create_server(("127.0.0.1", 0))
         self.port: int = self._listener.getsockname()[1]
         self._file = recording.open("ab")
         self._lock = threading.Lock()
@@ -26,7 +29,7 @@ class RecordingRelay:
             except OSError:
                 return
             try:
-                outbound = socket.create_connection(("127.0.0.1", self._target_port), timeout=2)
+                outbound = socket.create_connection(("127.0.0.1", self.target_port), timeout=2)
                 outbound.settimeout(None)
             except OSError:
                 inbound.close()

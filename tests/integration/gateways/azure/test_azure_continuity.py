@@ -1,0 +1,16 @@
+"""A running Python application outlasts restores and failovers. tests/azure_clients has the other languages."""
+
+import contextlib
+import sys
+from pathlib import Path
+
+import pytest
+from support.azure_applications import FAILOVERS, PROGRAMS, Deployment, check_continuity
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.requires("namespaces", "ip")]
+
+
+def test_python_application_needs_no_restart(tmp_path: Path) -> None:
+    with contextlib.ExitStack() as stack:
+        vault = Deployment(stack, tmp_path, nodes=3, spares=len(FAILOVERS))
+        check_continuity(vault, [sys.executable, str(PROGRAMS / "application.py")], FAILOVERS)
