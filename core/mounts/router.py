@@ -14,6 +14,7 @@ import msgspec
 
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.paths import Pattern, split
+from holdfast.core.mounts.read_only_routes import ReadOnlyRoutes
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, NOT_IN_MOUNT, Kind, Mount, MountTable
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
@@ -172,14 +173,13 @@ class Router:
         registered = (*self._engines.values(), *(mount.engine for mount, _ in self._system.values()))
         self._hooks = {id(engine): resolve_hooks(engine) for engine in registered}
         self._system_depths = sorted({len(segments) for segments in self._system}, reverse=True)
-        self._read_only_segments = frozenset(
-            segment or spec.pattern.split("/")[0]
-            for segment, patterns in (
+        self._read_only = ReadOnlyRoutes(
+            (prefix, spec)
+            for prefix, patterns in (
                 *(("", patterns) for patterns in self._compiled.values()),
-                *((_sys_name(mount), patterns) for mount, patterns in self._system.values()),
+                *((mount.path, patterns) for mount, patterns in self._system.values()),
             )
             for _, spec in patterns
-            if any(operation.writes and declared.reads for operation, declared in spec.operations.items())
         )
 
     def route(self, table: MountTable, request: Request, scope: Scope = ROOT) -> Route:
@@ -215,7 +215,7 @@ class Router:
 
         False means that the request is a write whichever engine serves its path. True must be confirmed by routing it.
         """
-        return not request.operation.writes or not self._read_only_segments.isdisjoint(request.path.split("/"))
+        return not request.operation.writes or self._read_only.may_match(request.path)
 
     def action(self, request: Request) -> DeclaredAction | None:
         """Return the node operation (such as sealing) that is requested; None for any other or malformed request."""
@@ -395,11 +395,6 @@ def _endpoint(mount: Mount | None, mount_path: str, spec: PathSpec) -> Endpoint:
         return Endpoint(mount_path.removesuffix("/"), spec.pattern)
     name, _, below = mount_path.partition("/")  # sys/ consists of many system mounts
     return Endpoint(name, (below + spec.pattern).removesuffix("/"))
-
-
-def _sys_name(mount: SystemMount) -> str:
-    """Return the segment after `sys/` in a mount's path, or "" for a mount elsewhere."""
-    return mount.path.split("/")[1] if mount.path.startswith("sys/") else ""
 
 
 def _prefix(mount: SystemMount, scope: Scope) -> str:

@@ -56,6 +56,20 @@ def test_far_follower_forwards_writes_but_evaluates_the_excess_of_a_burst(proces
 
 
 @in_each_process
+def test_far_write_that_begins_like_a_read_only_route_needs_no_barrier(process: str) -> None:
+    async def scenario(cluster: DelayedCluster, target: Any) -> None:
+        await cluster.send(target, "update", "sys/auth/machines", {"type": "approle"})
+        await cluster.send(target, "update", "auth/machines/role/app", {})
+        await cluster.add_distance()
+        await cluster.send(target, "update", SECRET, PUT)
+        for path, data in (("auth/machines/role/app/secret-id", {}), (f"{SECRET}/role/app", PUT)):
+            async with asyncio.timeout(2.4 * ROUND_TRIP_S):
+                assert (await cluster.send(target, "update", path, data)).data
+
+    simulate(scenario, process)
+
+
+@in_each_process
 def test_requests_do_not_wait_for_a_followers_slow_disk(process: str) -> None:
     async def scenario(cluster: DelayedCluster, target: Any) -> None:
         await cluster.slow_down(cluster.follower)
