@@ -67,6 +67,14 @@ class Postgres:
     def stop(self) -> None:
         self._run("pg_ctl", "stop", "-w", "-m", "immediate", "-D", f"{self._folder}/data")
 
+    def use_md5(self) -> None:
+        """Store new passwords as MD5 hashes, for a client without SCRAM."""
+        self.sql("ALTER SYSTEM SET password_encryption = md5")
+        rules = self._folder / "data/pg_hba.conf"
+        rules.write_text(rules.read_text().replace("scram-sha-256", "md5"))
+        self.stop()
+        self.start()
+
     def cpu_s(self) -> float:
         """Return the server's CPU time in seconds, including closed sessions."""
         pid = int((self._folder / "data/postmaster.pid").read_text().split()[0])

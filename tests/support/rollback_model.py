@@ -11,6 +11,7 @@ from cryptography import x509
 from support.postgres import CREATION, Postgres
 from support.running import eventually
 from support.vault_snapshots import Api
+from support.vault_versions import ec_key, is_oldest
 
 ENGINE_USER = "engine"
 _POLICY = 'path "secret/data/*" { capabilities = ["read"] }'
@@ -37,6 +38,8 @@ class Secret:
 
 def set_up(vault: Api, database: Postgres) -> None:
     """Create the mounts and roles that the model uses."""
+    if is_oldest(vault):
+        database.use_md5()
     database.sql(f"CREATE ROLE {ENGINE_USER} SUPERUSER LOGIN PASSWORD 'first'; CREATE ROLE app LOGIN")
     for path, options in {"secret": {"version": "2"}, "flat": {"version": "1"}}.items():
         vault.write(f"sys/mounts/{path}", type="kv", options=options)
@@ -47,11 +50,12 @@ def set_up(vault: Api, database: Postgres) -> None:
         vault.write(f"sys/auth/{method}/tune", user_lockout_config={"lockout_disable": True})
     vault.write("sys/policies/acl/app", policy=_POLICY)
     vault.write("auth/approle/role/app", token_policies="app")
-    vault.write("pki/root/generate/internal", common_name="Root", key_type="ec", ttl="700h")
-    vault.write("pki/roles/web", allow_any_name=True, key_type="ec", ttl="10h")
+    vault.write("pki/root/generate/internal", common_name="Root", ttl="700h", **ec_key(vault))
+    vault.write("pki/roles/web", allow_any_name=True, ttl="10h", **ec_key(vault))
     vault.write("database/config/shop", **database.config | {"username": ENGINE_USER, "password": "first"})
     vault.write("database/roles/app", db_name="shop", creation_statements=CREATION, default_ttl="1h")
-    vault.write("database/static-roles/static", db_name="shop", username="app", rotation_period="24h")
+    if not is_oldest(vault):
+        vault.write("database/static-roles/static", db_name="shop", username="app", rotation_period="24h")
     eventually(lambda: vault.request("POST", "secret/config", {"max_versions": _VERSIONS_RETAINED}).ok, "KV is ready")
 
 
@@ -65,7 +69,7 @@ class Model:
         self.flat: dict[str, str | None] = {}
         self.key_versions: dict[str, int] = {}
         self.credentials: list[Credential] = []
-        self.static_passwords = [api.read("database/static-creds/static")["password"]]
+        self.static_passwords = [] if is_oldest(api) else [api.read("database/static-creds/static")["password"]]
 
     def run_phase(self, extra: int) -> None:
         """Run every operation, and `extra` random ones. Each revocation applies to an old and a new credential."""
@@ -161,13 +165,16 @@ class Model:
         self._add("password", name=name, password=password)
 
     def _rotate_static(self) -> None:
-        self.api.write("database/rotate-role/static")
-        self.static_passwords.append(self.api.read("database/static-creds/static")["password"])
+        if self.static_passwords:
+            self.api.write("database/rotate-role/static")
+            self.static_passwords.append(self.api.read("database/static-creds/static")["password"])
 
     def _rotate_root(self) -> None:
         self.api.write("database/rotate-root/shop")
 
     def _rotate_ca(self) -> None:
+        if is_oldest(self.api):
+            return
         name = f"Root {self._value()}"
         root = self.api.write("pki/root/rotate/internal", common_name=name, key_type="ec", ttl="700h")["data"]
         self.api.write("pki/config/issuers", default=root["issuer_id"])
@@ -194,6 +201,8 @@ class Model:
                 self.api.write("auth/token/revoke", token=details["client_token"])
             case "secret ID":
                 self.api.write("auth/approle/role/app/secret-id/destroy", secret_id=details["secret_id"])
+            case "certificate" if is_oldest(self.api):
+                self.api.write("pki/revoke", serial_number=details["serial_number"])
             case "certificate":
                 self.api.write("pki/revoke", certificate=details["certificate"])
             case "lease":
@@ -236,6 +245,10 @@ class Model:
         for item in self.credentials:
             if not item.details.get("is_lost"):
                 assert self._works(item) != item.is_revoked, item
+        if self.static_passwords:
+            self._check_static_password()
+
+    def _check_static_password(self) -> None:
         *old, current = self.static_passwords
         assert self.api.read("database/static-creds/static")["password"] == current
         assert self._connects("app", current)

@@ -29,6 +29,16 @@ def vault_program(version: str) -> str:
     return require("vault" if version == "1.21" else f"vault-{version}")
 
 
+def is_oldest(api: Api) -> bool:
+    """Return whether a server is Vault 1.1, which lacks static roles, identity tokens and much else."""
+    return isinstance(api, VersionedVault) and api.version == OLDEST
+
+
+def ec_key(api: Api) -> dict[str, object]:
+    """Return the PKI parameters for an EC key. The oldest Vault has no default size."""
+    return {"key_type": "ec", "key_bits": 256} if is_oldest(api) else {"key_type": "ec"}
+
+
 class VersionedVault(RaftVault):
     """A node that stores its data in Raft, or in Consul if it has one."""
 

@@ -20,7 +20,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 _DIRTY = "-dirty"
 
-SIZE_VARIABLES = ("SEEDS", "RACE_S", "LIVES", "CASES", "MINUTES", "ONLY")
+SIZE_VARIABLES = ("SEEDS", "PAIRS", "RACE_S", "LIVES", "CASES", "MINUTES", "ONLY")
 """The Makefile's variables that can shorten a part."""
 
 

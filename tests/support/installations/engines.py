@@ -10,6 +10,7 @@ from support.installations.traffic import Request
 from support.postgres import CREATION
 from support.running import eventually
 from support.vault_snapshots import Api
+from support.vault_versions import ec_key, is_oldest
 
 TEAMS = ("shop", "billing", "ops")
 _TEXT = base64.b64encode(b"plaintext").decode()
@@ -18,6 +19,11 @@ _TEXT = base64.b64encode(b"plaintext").decode()
 def some(rng: Random, **choices: list[Any]) -> dict[str, Any]:
     """Return about half of the parameters, each with one of its values."""
     return {name: rng.choice(values) for name, values in choices.items() if rng.random() < 0.5}
+
+
+def _choose_key_type(vault: Api, rng: Random, *types: str, later: str) -> str:
+    """later: a type that the oldest Vault lacks."""
+    return rng.choice(types if is_oldest(vault) else (*types, later))
 
 
 def _mount(vault: Api, rng: Random, path: str, type_: str, **options: str) -> None:
@@ -48,7 +54,9 @@ def add_transit(vault: Api, rng: Random, path: str) -> list[Request]:
     _mount(vault, rng, path, "transit")
     requests = []
     for team in TEAMS:
-        type_ = rng.choice(["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "ed25519", "ecdsa-p256"])
+        type_ = _choose_key_type(
+            vault, rng, "aes256-gcm96", "chacha20-poly1305", "ed25519", "ecdsa-p256", later="aes128-gcm96"
+        )
         context = {"context": _TEXT} if type_ != "ecdsa-p256" and rng.random() < 0.3 else {}
         vault.write(f"{path}/keys/{team}", type=type_, derived=bool(context), **some(rng, exportable=[True]))
         if type_.startswith(("ed", "ec")):
@@ -70,15 +78,18 @@ def add_transit(vault: Api, rng: Random, path: str) -> list[Request]:
 
 def add_pki(vault: Api, rng: Random, path: str) -> list[Request]:
     _mount(vault, rng, path, "pki")
-    authority = {"common_name": f"CA of {path}", "key_type": rng.choice(["ec", "ed25519", "rsa"])}
+    key_type = _choose_key_type(vault, rng, "ec", "rsa", later="ed25519")
+    authority = {"common_name": f"CA of {path}", **(ec_key(vault) if key_type == "ec" else {"key_type": key_type})}
     limits = some(rng, permitted_dns_domains=["example.test"], max_path_length=[0])
     if rng.random() < 0.5:
         vault.write(f"{path}/root/generate/internal", ttl="8000h", **authority, **limits)
     else:
         csr = vault.write(f"{path}/intermediate/generate/internal", **authority)["data"]["csr"]
         signed = vault.write("pki/root/sign-intermediate", csr=csr, ttl="600h", use_csr_values=True, **limits)["data"]
-        vault.write(f"{path}/intermediate/set-signed", certificate="\n".join(signed["ca_chain"]))
-    vault.write(f"{path}/issuer/default", leaf_not_after_behavior=rng.choice(["err", "truncate", "permit"]))
+        chain = signed.get("ca_chain") or [signed["certificate"], signed["issuing_ca"]]
+        vault.write(f"{path}/intermediate/set-signed", certificate="\n".join(chain))
+    if not is_oldest(vault):
+        vault.write(f"{path}/issuer/default", leaf_not_after_behavior=rng.choice(["err", "truncate", "permit"]))
     vault.write(f"{path}/config/urls", **some(rng, crl_distribution_points=["http://127.0.0.1:1/crl"]))
     requests = []
     for team in TEAMS:
@@ -94,7 +105,7 @@ def add_pki(vault: Api, rng: Random, path: str) -> list[Request]:
             ou=[team],
         )
         domain = f"{team}.example.test"
-        vault.write(f"{path}/roles/{team}", key_type="ec", allowed_domains=domain, allow_subdomains=True, **settings)
+        vault.write(f"{path}/roles/{team}", allowed_domains=domain, allow_subdomains=True, **ec_key(vault), **settings)
         for name in (f"web.{domain}", rng.choice([domain, f"*.{domain}", "other.test"])):
             body = {"common_name": name, **some(rng, ttl=["5h", "100h"], ip_sans=["10.0.0.1"])}
             requests.append(Request("POST", f"{path}/issue/{team}", body))

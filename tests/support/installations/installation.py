@@ -13,6 +13,7 @@ from support.installations.engines import TEAMS, some
 from support.installations.traffic import Application, Request, Results, Sent
 from support.rehearsal_estate import rule
 from support.vault_snapshots import Api
+from support.vault_versions import is_oldest
 
 _OPTIONAL = (engines.add_kv, engines.add_transit, engines.add_pki, engines.add_ssh, engines.add_totp)
 _CAPABILITIES = {"GET": ["read"], "LIST": ["list"], "POST": ["create", "update"]}
@@ -39,7 +40,9 @@ class Installation:
         vault.write("sys/auth/jwt", type="jwt", config=some(rng, default_lease_ttl=["4h"], max_lease_ttl=["50h"]))
         vault.write("auth/jwt/config", jwt_validation_pubkeys=[public.decode()], jwt_supported_algs=["ES256"])
         vault.write("sys/policies/acl/admin", policy=rule("*", "create", "read", "update", "delete", "list", "sudo"))
-        self._services = [engines.add_database_roles(vault, rng), engines.add_identity_tokens(vault, rng)]
+        self._services = [engines.add_database_roles(vault, rng)]
+        if not is_oldest(vault):
+            self._services.append(engines.add_identity_tokens(vault, rng))
         unsupported = [engines.add_unsupported] if rng.random() < 0.4 else []
         for number, add in enumerate([engines.add_kv, *rng.sample(_OPTIONAL, rng.randint(3, 5)), *unsupported]):
             self._services.append(add(vault, rng, rng.choice(["m{}", "eu/m{}", "Team-{}"]).format(number)))
@@ -127,6 +130,11 @@ class Installation:
             return text.replace("] }", f"]\n{constraint} }}")
         return text
 
+    def _rename(self, settings: dict[str, Any]) -> dict[str, Any]:
+        """Add the older names of token parameters for the oldest Vault, which ignores those that it lacks."""
+        older = {name.removeprefix("token_"): value for name, value in settings.items()}
+        return settings | older if is_oldest(self._vault) else settings
+
     def _log_in(self, name: str) -> Application:
         """Create a role of a random auth method, and a first token."""
         vault, rng = self._vault, self._rng
@@ -138,12 +146,13 @@ class Installation:
         )
         if method == "token":
             role = f"auth/token/roles/{name}"
-            vault.write(role, allowed_policies=name, orphan=rng.random() < 0.5, **settings)
+            vault.write(role, allowed_policies=name, orphan=rng.random() < 0.5, **self._rename(settings))
             return Application(name, role, None, vault.write(f"auth/token/create/{name}", display_name=name)["auth"])
         settings |= some(
             rng, token_ttl=["2h", "8h"], token_max_ttl=["8h", "30h"], token_no_default_policy=[True, False]
         )
         settings[rng.choice(["token_policies", "policies"])] = name
+        settings = self._rename(settings)
         if method == "approle":
             role = f"auth/approle/role/{name}"
             vault.write(role, **settings, **some(rng, secret_id_ttl=["24h"], secret_id_num_uses=[50]))
@@ -157,7 +166,8 @@ class Installation:
             role = f"auth/jwt/role/{name}"
             settings |= some(rng, bound_subject=[name], claim_mappings=[{"sub": "job"}])
             vault.write(role, role_type="jwt", user_claim="sub", bound_audiences="ci", **settings)
-            claims = {"sub": name, "aud": "ci", "iat": int(time.time()), "exp": int(time.time()) + 7200}
+            now = int(time.time())
+            claims = {"sub": name, "aud": "ci", "iat": now, "nbf": now, "exp": now + 7200}
             login = Request("POST", "auth/jwt/login", {"role": name, "jwt": jwt.encode(claims, self._signer, "ES256")})
         auth = vault.call(*login, token="")["auth"]
         return Application(name, role, login if is_batch or rng.random() < 0.6 else None, auth)

@@ -1,10 +1,17 @@
-"""Rehearsal, cutover and rollback of random Vault installations. Run with `make random-migrations SEEDS=20`."""
+"""Rehearsal, preflight, cutover and rollback of random Vault installations. Run with `make random-migrations`.
+
+One version of Vault writes the data, and the same or a later one serves it.
+"""
 
 import contextlib
 import json
 import os
+import re
 import shutil
 from collections import Counter
+from collections.abc import Iterator
+from datetime import timedelta
+from itertools import combinations_with_replacement
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -15,16 +22,21 @@ from support.command import Holdfast, holdfastd, run_cli
 from support.installations.installation import Installation, server_settings
 from support.installations.traffic import Results, Sent
 from support.postgres import postgres
-from support.rollback_model import Model, set_up
+from support.rollback_model import Credential, Model, set_up
 from support.rollbacks import SavedCluster
-from support.running import configured, running_cluster
-from support.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.running import Running, configured, running_cluster
+from support.vault_snapshots import Api, RaftVault
+from support.vault_versions import OLDEST, VERSIONS, VersionedVault, vault_of
+
+from holdfast.server.rollback.report import Report
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault", "initdb")]
 
 _FIRST, _, _LAST = os.environ.get("HOLDFAST_MIGRATION_SEEDS", "1").rpartition(":")
 SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+_PAIRS = os.environ.get("HOLDFAST_MIGRATION_PAIRS", "1.21-1.21")
+PAIRS = list(map("-".join, combinations_with_replacement(VERSIONS, 2))) if _PAIRS == "all" else _PAIRS.split()
+_QUERY = re.compile(r"/lookup(-accessor)?$|/hmac/|/ocsp$")
 NOT_COVERED_MAX = 0.05
 _OPERATIONS = {"GET": ("read",), "LIST": ("list",), "POST": ("create", "update")}
 
@@ -80,79 +92,127 @@ def read_policies(vault: Api) -> dict[str, str]:
     return {name: vault.read(f"sys/policies/acl/{name}")["policy"] for name in names}
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_rehearsal_predicts_the_cutover_and_rollback_keeps_revocations(seed: int, tmp_path: Path) -> None:
-    rng = Random(seed)
-    with raft_vault(settings=server_settings(rng)) as vault, postgres() as database:
-        set_up(vault, database)
-        installation = Installation(vault, rng)
-        model = Model(seed, vault, database)
-        model.run_phase(5)
-        vault.write("sys/audit/file", type="file", options={"file_path": str(tmp_path / "audit.log")})
-        recorded = installation.run(vault)
-        shutil.copy(tmp_path / "audit.log", tmp_path / "recorded.log")
-        policies = read_policies(vault)
-        report = rehearse(vault, tmp_path)
-
-        with (
-            running_cluster(1, configured(**convert_ttls(vault))) as running,
-            contextlib.closing(Api.of_cluster(running)) as cluster,
-        ):
-            holdfast = Holdfast(running, VAULT_ADDR=vault.url, VAULT_TOKEN=vault.token)
-            flags = f"-verify -accepted={tmp_path / 'report/differences.txt'}"
-            snapshot = vault.save_snapshot(tmp_path / "final.snap")
-            cutover = holdfast.run(f"migrate vault-snapshot {flags} {snapshot}", stdin="\n".join(vault.keys))
-            vault.stop()
-            holdfast("migrate activate -yes -accept-withheld")
-            repeated = installation.run(cluster)
-
-            model.api = cluster
-            model.run_phase(5)
-            restricted, changed_policies = installation.restrict(cluster)
-            revoked = served(repeated) - served(installation.run(cluster))
-            revoked = {sent for sent in revoked if not installation.is_granted_only_by_vault(sent, policies)}
-            holdfast("migrate deactivate -yes")
-            saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
-
-        vault.start(vault_command())
-        rollback = saved.run(vault)
-        returned = installation.run(vault)
-        rewritten = {name for name, _ in policies.items() - read_policies(vault).items()} - changed_policies
-        model.api = vault
-        model.lose(is_empty=False)
-        model.check()
-
-    different = compare(recorded, repeated)
+def check_coverage(report: dict[str, Any], recorded: Results) -> Iterator[str]:
     counts = Counter[str]()
     for application in report["applications"]:
         counts.update({name: application[name] for name in ("executed", "authorized", "not_covered", "different")})
-    print(
-        f"seed {seed}: {len(recorded)} requests, {len(served(recorded))} served, {len(different)} differ after the"
-        f" cutover, {len(revoked)} revoked; rehearsal: {dict(counts)}"
+    print(f"{len(recorded)} requests, {len(served(recorded))} served; rehearsal: {dict(counts)}")
+    if counts.total() < len(recorded) or counts["not_covered"] > NOT_COVERED_MAX * len(recorded):
+        yield "the rehearsal omits too many requests"
+
+
+def import_vault(vault: VersionedVault, running: Running, folder: Path) -> Iterator[str]:
+    """Run the preflight and the import. Both must pass with the rehearsal's differences."""
+    holdfast = Holdfast(running, **vault.environment)
+    for command in ("preflight", "vault-snapshot -verify"):
+        arguments = f"-accepted={folder / 'report/differences.txt'} {vault.save_snapshot(folder / 'final.snap')}"
+        result = holdfast.run(f"migrate {command} {arguments}", stdin="\n".join(vault.keys))
+        if result.code:
+            yield f"{command} found more than the rehearsal: {result.out[-3000:]} {result.err[-500:]}"
+
+
+def check_complete(rollback: Report) -> Iterator[str]:
+    return (
+        f"the rollback is incomplete: {item}" for item in rollback.findings if item.case or item.severity == "failed"
     )
-    problems = [
-        *([f"the cutover found more than the rehearsal: {cutover.out[-1500:]}"] if cutover.code else []),
-        *(
-            f"not predicted: {sent}: {difference}"
-            for sent, difference in different.items()
-            if find_statuses(report, sent).isdisjoint({"different", "not_covered"})
-        ),
-        *(
-            f"the rollback is incomplete: {item}"
-            for item in rollback.findings
-            if item.case or item.severity == "failed"
-        ),
-        *(f"revoked, but works after the rollback: {sent}" for sent in revoked & served(returned)),
-        *(f"the rollback changed the untouched policy {name}" for name in rewritten),
-        *(
-            f"differs after the rollback: {sent}: {difference}"
-            for sent, difference in compare(recorded, returned).items()
-            if sent.application not in restricted
-        ),
-    ]
+
+
+def roll_back_unchanged(vault: VersionedVault, saved: SavedCluster, log: Path) -> Iterator[str]:
+    """Roll back a cluster that nobody has changed. Vault's audit log must show no write."""
+    start = log.stat().st_size
+    yield from check_complete(saved.run(vault))
+    requests = [json.loads(line)["request"] for line in log.read_bytes()[start:].splitlines()]
+    assert requests
+    paths = {request["path"] for request in requests if request["operation"] not in ("read", "list", "help")}
+    yield from (f"a rollback without changes wrote {path}" for path in sorted(paths) if not _QUERY.search(path))
+
+
+def is_listed(credential: Credential, preview: Report) -> bool:
+    lost = {item.name for item in preview.findings if item.severity == "not_carried"}
+    if credential.kind == "token":
+        return "auth/token/create-orphan" in lost
+    if credential.kind == "lease":
+        return credential.details["lease_id"] in lost
+    return f"auth/userpass/users/{credential.details['name']}" in lost
+
+
+def roll_back(vault: VersionedVault, saved: SavedCluster, model: Model, backup: Path) -> Iterator[str]:
+    """Follow the way back. Each of the model's credentials must work, unless the offline preview lists it."""
+    preview = saved.list_losses()
+    with vault.recovery_mode() as api:
+        yield from check_complete(saved.store_renewals(api, backup))
+    vault.restart()
+    yield from check_complete(saved.run(vault, backup=backup))
+    model.api = vault
+    yield from (f"lost, but not listed: {item}" for item in model.lose(is_empty=False) if not is_listed(item, preview))
+    model.check()
+
+
+def migrate(vault: VersionedVault, installation: Installation, model: Model, folder: Path) -> Iterator[str]:
+    """Go to Holdfast and back, and yield each violation."""
+    vault.write("sys/audit/file", type="file", options={"file_path": str(folder / "audit.log")})
+    recorded = installation.run(vault)
+    shutil.copy(folder / "audit.log", folder / "recorded.log")
+    policies = read_policies(vault)
+    report = rehearse(vault, folder)
+    yield from check_coverage(report, recorded)
+    has_way_back = "there is no rollback" not in json.dumps(report)
+    assert has_way_back == (vault.version != OLDEST)
+
+    with (
+        running_cluster(1, configured(**convert_ttls(vault))) as running,
+        contextlib.closing(Api.of_cluster(running)) as cluster,
+    ):
+        yield from import_vault(vault, running, folder)
+        if has_way_back:
+            cluster.write("sys/import/deactivate")
+            yield from roll_back_unchanged(
+                vault, SavedCluster.of(running, folder / "same.hfsnap"), folder / "audit.log"
+            )
+            for path in ("auth/token/create-orphan", "database/creds/app"):  # the model renews these in Holdfast
+                vault.backdate_leases(path, timedelta(hours=6))
+        vault.stop()
+        Holdfast(running)("migrate activate -yes -accept-withheld")
+        repeated = installation.run(cluster)
+        for sent, difference in compare(recorded, repeated).items():
+            if find_statuses(report, sent).isdisjoint({"different", "not_covered"}):
+                yield f"not predicted: {sent}: {difference}"
+        model.api = cluster
+        model.check()
+        if not has_way_back:
+            return
+        model.run_phase(5)
+        restricted, changed_policies = installation.restrict(cluster)
+        revoked = served(repeated) - served(installation.run(cluster))
+        revoked = {sent for sent in revoked if not installation.is_granted_only_by_vault(sent, policies)}
+        assert revoked
+        cluster.write("sys/import/deactivate")
+        saved = SavedCluster.of(running, folder / "final.hfsnap")
+
+    yield from roll_back(vault, saved, model, folder / "final.snap")
+    returned = installation.run(vault)
+    yield from (f"revoked, but works after the rollback: {sent}" for sent in revoked & served(returned))
+    rewritten = {name for name, _ in policies.items() - read_policies(vault).items()} - changed_policies
+    yield from (f"the rollback changed the untouched policy {name}" for name in rewritten)
+    for sent, difference in compare(recorded, returned).items():
+        if sent.application not in restricted:
+            yield f"differs after the rollback: {sent}: {difference}"
+
+
+@pytest.mark.parametrize("pair", PAIRS)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_rehearsal_predicts_the_cutover_and_rollback_keeps_revocations(seed: int, pair: str, tmp_path: Path) -> None:
+    writer, server = pair.split("-")
+    rng = Random(f"{seed} {pair}")
+    problems = []
+    with vault_of(writer, server_settings(rng)) as vault, postgres() as database:
+        set_up(vault, database)
+        installation = Installation(vault, rng)
+        model = Model(rng.getrandbits(32), vault, database)
+        model.run_phase(5)
+        vault.upgrade(server)
+        for problem in migrate(vault, installation, model, tmp_path):
+            print(f"{pair}, seed {seed}: {problem}", flush=True)  # a long run shows it before it ends
+            problems.append(problem)
     if problems:
-        print(*problems, sep="\n", flush=True)  # a long run shows them before it ends
         pytest.fail("\n".join(problems), pytrace=False)
-    assert counts.total() >= len(recorded), "the report omits requests"
-    assert counts["not_covered"] <= NOT_COVERED_MAX * len(recorded)
-    assert revoked
