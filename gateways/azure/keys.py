@@ -11,6 +11,7 @@ from holdfast.core.request import Operation
 from holdfast.gateways.azure import jwk, rotation_policy
 from holdfast.gateways.azure.jwk import Jwk
 from holdfast.gateways.azure.managed import call_key_engine, check_own, in_certificates, page_with_certificates
+from holdfast.gateways.azure.recovery import recovery_attributes
 from holdfast.gateways.azure.requests import from_base64, to_base64
 from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or_empty, unsupported_path
 from holdfast.proto.errors import InvalidArgument, Unimplemented
@@ -266,16 +267,14 @@ def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, An
 
 
 def _describe(vault: Vault, version: dict[str, Any]) -> dict[str, Any]:
-    protected = version["purge_protection"]
     attributes = {
         "enabled": version["enabled"],
         "nbf": version["not_before"],
         "exp": version["expires"],
         "created": version["created"],
         "updated": version["updated"],
-        "exportable": False,
-        "recoveryLevel": "Recoverable" if protected else "Recoverable+Purgeable",
-        "recoverableDays": version["recovery_days"],
+        "exportable": version["exportable"],
+        **recovery_attributes(version),
     }
     description: dict[str, Any] = {
         "attributes": {name: value for name, value in attributes.items() if value is not None},
