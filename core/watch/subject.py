@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from typing import Any, Protocol
+
+import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.watch.inputs import Inputs
@@ -80,3 +82,10 @@ class Access(Redacted, frozen=True, kw_only=True):
     def folder(self) -> bool:
         """Whether the path is that of a folder."""
         return self.context is not None
+
+    def share_with(self, others: Iterable[Access]) -> Access:
+        """Return an equal authorization that uses the inputs and the prefix of another one, if any has the same."""
+        for other in others:
+            if other.inputs == self.inputs and other.view_prefix == self.view_prefix:
+                return msgspec.structs.replace(self, inputs=other.inputs, view_prefix=other.view_prefix)
+        return self

@@ -6,8 +6,6 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 
-import msgspec
-
 from holdfast.core.request import Operation, Request
 from holdfast.core.shares.budget import current_account
 from holdfast.core.shares.queue import NODE, Tenant
@@ -103,18 +101,9 @@ class Watch:
             self._counted_messages = _MESSAGES_PER_CHARGE
 
     def set_accesses(self, accesses: Sequence[Access]) -> None:
-        """Replace the authorization of each request, and keep one copy of equal inputs and prefixes."""
-        distinct: list[Inputs] = []
-        prefixes: dict[str, str] = {}
-        shared = []
-        for access in accesses:
-            if access.inputs not in distinct:
-                distinct.append(access.inputs)
-            inputs = distinct[distinct.index(access.inputs)]
-            prefix = prefixes.setdefault(access.view_prefix, access.view_prefix)
-            shared.append(msgspec.structs.replace(access, inputs=inputs, view_prefix=prefix))
-        self.accesses = shared
-        self.inputs = distinct
+        """Replace the authorization of each request. Equal inputs are one object (`Access.share_with`)."""
+        self.accesses = accesses
+        self.inputs = list({id(access.inputs): access.inputs for access in accesses}.values())
 
     def indexes_of(self, path: str) -> list[int]:
         """Return the indexes of the requests that watch an object by its own path."""

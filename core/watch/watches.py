@@ -248,7 +248,8 @@ class Watches:
             accesses = dict(enumerate(watch.accesses))
             for index in sorted(indexes):
                 request = watch.requests[index]
-                accesses[index] = await self._access(request, before=accesses.get(index), check=self._subject.authorize)
+                access = await self._access(request, before=accesses.get(index), check=self._subject.authorize)
+                accesses[index] = access.share_with(accesses.values())  # now, since a whole fleet may be connecting
             has_new_targets = self._register(watch, list(accesses.values()), since)
             # The index reports changes only from now on.
             if self._state_changes == began_at:

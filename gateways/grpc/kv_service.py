@@ -184,10 +184,11 @@ class KvService:
 
     @streaming_rpc(lasts_s=math.inf, counted=False)
     async def Watch(self, message: pb.WatchRequest, call: Call) -> AsyncIterator[pb.WatchResponse]:
-        watch_requests = kv_messages.requests(message, call)
-        heartbeat_s = kv_messages.heartbeat_s(message)
-        async with self._watches.open(watch_requests, since=message.since_revision, heartbeat_s=heartbeat_s) as watch:
-            del watch_requests  # the watch has its own copies
+        async with self._watches.open(
+            kv_messages.requests(message, call),  # a variable would retain them
+            since=message.since_revision,
+            heartbeat_s=kv_messages.heartbeat_s(message),
+        ) as watch:
             async for event in watch:
                 yield kv_messages.response(event)
 

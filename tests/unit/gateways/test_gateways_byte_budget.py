@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import mmap
 import tracemalloc
+from unittest.mock import Mock
 
 import pytest
 from support.core_node import CoreNode
@@ -157,3 +158,17 @@ async def test_a_watch_is_counted_with_at_least_its_memory(operation, prefix, na
         stack.callback(tracemalloc.stop)
         await stack.enter_async_context(open_watch())
         assert tracemalloc.get_traced_memory()[0] < budget.total.held.total
+
+
+async def test_paths_of_a_watch_share_their_objects_while_it_is_authorized(monkeypatch):
+    async with serving_node() as front, contextlib.AsyncExitStack() as stack:
+        front.watches.start()
+        stack.push_async_callback(front.watches.stop)
+        register = Mock(wraps=front.watches._register)
+        monkeypatch.setattr(front.watches, "_register", register)
+        requests = [Request(operation=Operation.READ, path=f"secret/data/{n}", token=front.token) for n in range(20)]
+        await stack.enter_async_context(front.watches.open(requests, heartbeat_s=1e9))
+        watch, accesses, _ = register.call_args.args
+        assert len({(id(access.inputs), id(access.view_prefix)) for access in accesses}) == 1
+        assert len(set(map(id, watch.requests._templates))) == 1
+        assert [request.path for request in watch.requests] == [request.path for request in requests]
