@@ -14,6 +14,7 @@ from holdfast.client.migration.snapshot.fields import Fields, is_set
 from holdfast.client.migration.snapshot.report import Severity
 from holdfast.common.migration.declared import PARAMETERS
 from holdfast.common.migration.properties import COSMETIC
+from holdfast.common.migration.version_table import FIELDS
 
 AddFinding = Callable[[Severity, str, str, str], None]
 """Receives the severity, kind, name and reason of a finding."""
@@ -85,6 +86,7 @@ def object_fields(route: str, source: Mapping[str, Any], *, is_stored: bool) -> 
     if not is_stored:  # a response has its durations in seconds already
         declared = {name: "value" if kind == "duration" else kind for name, kind in declared.items()}
     harmless = [name for name, value in _HARMLESS.get(route, {}).items() if value in (None, source.get(name))]
+    harmless += [name for name, added in FIELDS.get(route, {}).items() if not (added.restricts or name in declared)]
     return Fields(source, declared).ignore(*harmless)
 
 

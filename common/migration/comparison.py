@@ -15,7 +15,7 @@ from holdfast.common.content_digest import canonical
 from holdfast.common.durations import parse_seconds
 from holdfast.common.migration.declared import DEFAULTS, PARAMETERS
 from holdfast.common.migration.properties import Data, find_changed, normalize
-from holdfast.common.migration.version_table import implied_values
+from holdfast.common.migration.version_table import fill_empty, implied_values
 
 _IGNORED: Mapping[str, Sequence[str]] = {
     "auth/azure/config": ("root_password_expiration_date",),  # informational
@@ -41,6 +41,10 @@ def _describe_exemptions(config: Data) -> Data:
     return {name: [path for path in paths if not path.startswith(_NEVER_LIMITED)] for name, paths in lists.items()}
 
 
+def _describe_default_role(config: Data) -> Data:
+    return {"default_role": (config.get("default_role") or "").lower()}
+
+
 def _describe_key_versions(key: Data) -> Data:
     """Keep the public key of each version. Its other fields vary with Vault's release."""
     versions = (key.get("keys") or {}).items()
@@ -49,7 +53,10 @@ def _describe_key_versions(key: Data) -> Data:
 
 _EFFECTIVE: Mapping[str, Callable[[Data], Data]] = {
     "auth/cert/crls/*": lambda crl: {"cdp": crl["cdp"]["url"], "serials": None} if crl.get("cdp") else {},  # refreshed
+    "auth/jwt/config": _describe_default_role,
+    "auth/oidc/config": _describe_default_role,
     "ldap/config": lambda config: {"userattr": config.get("userattr") or "cn"},
+    "pki/config/crl": lambda config: {"expiry": config.get("expiry") or "72h"},
     "pki/roles/*": lambda role: {"signature_bits": role.get("signature_bits") or 256},
     "sys/quotas/config": _describe_exemptions,
     "transit/keys/*": _describe_key_versions,
@@ -71,7 +78,7 @@ class Schema:
 
     def to_effective(self, data: Data) -> dict[str, Any]:
         """Return a response with the values that apply, in the API's spelling."""
-        fields = dict(data)
+        fields = fill_empty(self.route, data)
         if self.route in _EFFECTIVE:
             fields |= _EFFECTIVE[self.route](data)
         for name in _DEPRECATED:
@@ -102,7 +109,7 @@ class Schema:
 
     def is_unset(self, name: str, value: Any) -> bool:
         """Return whether a property has a value that it can have without being written."""
-        return value is None or any(value == self.normalize(name, default) for default in self.list_defaults(name))
+        return value in (None, "default", *(self.normalize(name, default) for default in self.list_defaults(name)))
 
     def select_compared(self, source: Data, target: Data) -> Data:
         """Return the source's properties to compare. A parameter that one side omits must be unset in the other."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import ipaddress
 from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -34,8 +35,8 @@ def normalize(name: str, value: Any) -> Any:
         return None
     if isinstance(value, list | tuple):
         items = (item.strip() if isinstance(item, str) else digest(item) for item in value)
-        if "cidr" in name:  # Vault omits the length of a single address
-            return frozenset(str(item).removesuffix("/128" if ":" in str(item) else "/32") for item in value)
+        if "cidr" in name:
+            return frozenset(_normalize_network(str(item)) for item in value)
         return tuple(items) if name.endswith(_ORDERED) else frozenset(items)
     if isinstance(value, str) and name.endswith(("_time", "_rotation")):
         with suppress(ValueError):
@@ -43,6 +44,13 @@ def normalize(name: str, value: Any) -> Any:
     if isinstance(value, str) and name in COSMETIC:
         return value.encode(errors="replace")[: COSMETIC[name]].decode(errors="ignore")
     return value
+
+
+def _normalize_network(text: str) -> str:
+    """Vault omits the length of a single address, and may keep the host bits of a network."""
+    with suppress(ValueError):
+        text = str(ipaddress.ip_network(text, strict=False))
+    return text.removesuffix("/128" if ":" in text else "/32")
 
 
 def select(data: Data | None, *names: str) -> dict[str, Any] | None:

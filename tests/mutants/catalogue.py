@@ -29,6 +29,7 @@ from mutants import (
     seal,
     secondaries,
     snapshots,
+    vault_versions,
     workers,
 )
 from mutants.mutant import Mutant
@@ -63,4 +64,5 @@ MUTANTS: tuple[Mutant, ...] = (
     *revocations.MUTANTS,
     *azure_vaults.MUTANTS,
     *rollback.MUTANTS,
+    *vault_versions.MUTANTS,
 )

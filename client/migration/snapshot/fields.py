@@ -74,6 +74,15 @@ class Fields:
         self._declared = declared or {}
         self.parameters: dict[str, Any] = {}
 
+    def fill(self, values: Mapping[str, Any]) -> Self:
+        """Add the fields that the record lacks in every spelling, or has as null."""
+        present = {_fold(name) for name, value in self._stored.items() if value is not None}
+        missing = {name: value for name, value in values.items() if _fold(name) not in present}
+        self._stored = {**self._stored, **missing}
+        self._remaining |= missing
+        self._unused |= missing
+        return self
+
     def take(self, name: str, default: Any = None) -> Any:
         """Return a field, or `default` if it is absent or null, and mark it as handled.
 

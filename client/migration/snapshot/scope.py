@@ -26,6 +26,7 @@ from holdfast.client.migration.snapshot.layout import Mount, Namespace
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.common import json_codec
+from holdfast.common.migration.version_table import absent_values
 
 BATCH_ITEMS_MAX = 100
 BATCH_BYTES_MAX = 384 * 1024
@@ -114,7 +115,8 @@ class Scope:
         """
         mount = "" if self._mount is None else f"{'auth/' if self._mount.table == 'auth' else ''}{self._mount.type}/"
         stored = self.records.json(record) if isinstance(record, str) else record
-        return rules.object_fields(mount + path.removeprefix("import/"), stored, is_stored=True)
+        route = mount + path.removeprefix("import/")
+        return rules.object_fields(route, stored, is_stored=True).fill(absent_values(route, self.report.version))
 
     def step(self, kind: str, name: str, path: str, data: Mapping[str, Any] | None = None, **options: Any) -> Step:
         """Return a step for one object. `options` are further fields of `Step`."""

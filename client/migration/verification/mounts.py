@@ -62,6 +62,7 @@ def _describe_versioned_secret(base: str, store: Store, name: str) -> Data | Non
     )
     if metadata is None or properties is None:
         return None
+    properties["delete_version_after"] = properties["delete_version_after"] or "0s"  # Vault 1.1 omits it
     for number, version in (metadata.get("versions") or {}).items():
         stored = None if version["destroyed"] else store.read(f"{base}data/{name}", version=int(number))
         data = None if stored is None else stored.get("data")

@@ -11,10 +11,11 @@ from typing import Any
 from holdfast.client.migration import rules
 from holdfast.client.migration.json_api import BadRequest
 from holdfast.client.migration.verification.comparison import Comparison, Pair
-from holdfast.client.migration.verification.stores import Data, Store
+from holdfast.client.migration.verification.stores import Data, Store, VaultStore
 from holdfast.common.migration import kinds
 from holdfast.common.migration.comparison import Schema
 from holdfast.common.migration.kinds import ObjectKind
+from holdfast.common.migration.version_table import LATER_READS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _NAMES_ONLY = ("auth/aws/roletag-denylist/*", "pki/certs/*", "pki/certs/revoked/*")
@@ -73,6 +74,10 @@ class Objects:
         """Whether more than the names of the objects is compared."""
         return self.route not in _NAMES_ONLY
 
+    def to_name(self, key: str) -> str:
+        """Return the name of a listed object. An old Vault lists serial numbers with hyphens."""
+        return key.replace("-", ":") if self.route.startswith("pki/certs/") else key
+
     def describe(self, store: Store, name: str) -> Data | None:
         """Return the properties of a listed object, or of the single one."""
         if not self.has_settings:
@@ -118,11 +123,14 @@ def find_objects(namespace: str, path: str, mount_type: str) -> list[Objects]:
 
 
 def compare_objects(comparison: Comparison, objects: Objects) -> None:
-    """Compare the objects of one kind in two stores."""
+    """Compare the objects of one kind in two stores, unless Vault is too old to return them."""
+    vault = comparison.source
+    if objects.route in LATER_READS and isinstance(vault, VaultStore) and vault.lacks_route(objects.prefix):
+        return
 
     @cache
     def list_folder(store: Store, folder: str) -> frozenset[str]:
-        return frozenset(store.list_keys(objects.prefix + folder))
+        return frozenset(map(objects.to_name, store.list_keys(objects.prefix + folder)))
 
     def is_listed(store: Store, name: str) -> bool:
         folder = name[: name.rfind("/") + 1]
@@ -137,6 +145,7 @@ def compare_objects(comparison: Comparison, objects: Objects) -> None:
     if objects.label == "OIDC provider" and not comparison.source.list_keys(f"{objects.base}identity/oidc/client/"):
         objects = replace(objects, ignored=["issuer"])  # nobody sees it, so each server may use its own address
     names = comparison.walk_both(objects.label, objects.prefix) if objects.kind.is_collection else iter([""])
+    names = iter(dict.fromkeys(map(objects.to_name, names)))
     if objects.kind is kinds.MFA_METHODS:  # the import replaces a method of another type with a TOTP method
         path = f"{objects.base}identity/mfa/method/"
         names = (name for name in names if not comparison.reported.explains_absence(objects.label, [path + name]))

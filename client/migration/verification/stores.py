@@ -8,10 +8,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol
 from urllib.parse import quote, urlencode
 
-from holdfast.client.migration.json_api import BadRequest, JsonApi, found
+from holdfast.client.migration.json_api import BadRequest, JsonApi, UnsupportedOperation, found
 from holdfast.client.migration.snapshot.archive import Archive, Limits
 from holdfast.common.migration.findings import Finding, Severity
-from holdfast.proto.errors import FailedPrecondition, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -56,6 +56,14 @@ class VaultStore:
             return _data(*self._api.get(f"/v1/{quote(path)}", method="POST", body=parameters))
         except (BadRequest, PermissionDenied):
             return None
+
+    def lacks_route(self, path: str) -> bool:
+        """Return whether this version of Vault cannot read a path at all, or list it if it ends in a slash."""
+        try:
+            status, body = self._api.get(f"/v1/{quote(path)}{'?list=true' if path.endswith('/') else ''}")
+        except HoldfastError as error:  # the comparison repeats the request, and reports any other error
+            return isinstance(error, UnsupportedOperation)
+        return status == 404 and "unsupported path" in str(body)
 
     def require(self, path: str) -> dict[str, Any]:
         """Return the data at a path. Raises NotFound."""

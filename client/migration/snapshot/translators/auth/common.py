@@ -10,9 +10,11 @@ from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields, parse_time, to_seconds
 from holdfast.client.migration.snapshot.scope import Scope, Step, Translator
 from holdfast.client.migration.snapshot.translators import identity, lockouts
+from holdfast.common.migration.version_table import LEGACY_MFA_REMOVED
 
 METHOD, ROLE, USER, CONFIG = "auth method", "auth role", "user", "auth configuration"
 """Kinds in the report. The token translator checks whether the first three have failed."""
@@ -50,12 +52,21 @@ def guarded(translate: Translator) -> Translator:
                 raise _MissingPrerequisite("the identity store")
             if lockouts.is_incomplete(scope):
                 raise _MissingPrerequisite("the list of locked users")
+            _check_legacy_mfa(scope)
             yield from translate(scope)
         except _MissingPrerequisite as missing:
             scope.records.claim_all()
             scope.withhold(METHOD, "", f"logins and tokens are withheld, because {missing} was not fully imported")
 
     return translate_guarded
+
+
+def _check_legacy_mfa(scope: Scope) -> None:
+    scope.records.ignore("duo/", "mfa_config")
+    if "mfa_config" in scope.records and scope.report.version.predates(LEGACY_MFA_REMOVED):
+        with prerequisite(scope, CONFIG, "mfa_config"):
+            if scope.records.json("mfa_config")["type"] == "duo":
+                raise Unsupported("its logins require Duo, which Holdfast does not support")
 
 
 @contextmanager

@@ -14,6 +14,7 @@ from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators.auth.common import (
     CONFIG,
     copy_token_parameters,
+    drop_setting,
     prerequisite,
     translate_config,
 )
@@ -28,6 +29,8 @@ def translate_ldap(scope: Scope) -> Iterator[Step]:
     """Yield the mappings and the configuration of an LDAP mount."""
     yield from _translate_ldap_mappings(scope, "config", {"group/": "groups/", "user/": "users/"})
     yield from translate_config(scope, _ldap_config)
+    if scope.records.peek_field("config", "schema") not in (None, "", "openldap"):
+        drop_setting(scope, "schema", "logins work without it, but config/rotate-root always sets userPassword")
 
 
 def translate_kerberos(scope: Scope) -> Iterator[Step]:
@@ -85,9 +88,6 @@ def _ldap_config(fields: Fields) -> None:
     copy_token_parameters(fields)
     fields.copy("request_timeout", "connection_timeout")  # stored in seconds
     fields.copy("dereference_aliases")  # even if it is empty
-    # Vault treats these two as true in a record that lacks them.
-    fields.parameters["use_pre111_group_cn_behavior"] = fields.take("use_pre111_group_cn_behavior", default=True)
-    fields.parameters["case_sensitive_names"] = fields.take("CaseSensitiveNames", default=True)
 
 
 def _radius_config(fields: Fields) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators.auth.common import (
@@ -29,6 +30,8 @@ def _config(fields: Fields) -> None:
 
 
 def _role(fields: Fields) -> None:
+    if not fields.take("role_id"):
+        raise Unsupported("it has no role_id yet, which names its entity alias: read the role once in a current Vault")
     for parameter, legacy_name in (
         ("bound_projects", "project_id"),
         ("bound_zones", "bound_zone"),

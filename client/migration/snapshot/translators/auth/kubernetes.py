@@ -17,4 +17,3 @@ def translate(scope: Scope) -> Iterator[Step]:
 
 def _config(fields: Fields) -> None:
     fields.copy_if_set(kubernetes_host="host", kubernetes_ca_cert="ca_cert")
-    fields.parameters["disable_iss_validation"] = bool(fields.take("disable_iss_validation"))  # the default is true

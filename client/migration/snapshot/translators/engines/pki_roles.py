@@ -11,7 +11,7 @@ from holdfast.client.migration.snapshot.translators.engines.objects import parse
 def convert_role(role: Fields) -> dict[str, Any]:
     """Return the parameters of a role. Raises Unsupported."""
     role.copy_if_set(issuer_ref="issuer", ext_key_usage="extended_key_usage_list")
-    parameters = {name: role.take(name, default=True) for name in ("allow_wildcard_certificates", "generate_lease")}
+    parameters: dict[str, Any] = {}
     parameters["allow_bare_domains"] = any([role.take("allow_bare_domains"), role.take("allow_base_domain")])
     for name in ("allowed_domains", "key_usage", "ou", "organization"):
         current, old = role.take(f"{name}_list", []), role.take(name, "")

@@ -11,6 +11,7 @@ from holdfast.client.migration.snapshot.errors import Unsupported
 from holdfast.client.migration.snapshot.fields import Fields, to_seconds
 from holdfast.client.migration.snapshot.scope import Scope, Step
 from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration, translate_roles
+from holdfast.common.migration.version_table import absent_values
 
 _CA, _ROLE = "ssh CA", "ssh role"
 
@@ -33,6 +34,9 @@ def translate(scope: Scope) -> Iterator[Step]:
             yield scope.step(_CA, "config/ca", "import/ca", {"private_key": private_key, "public_key": public_key})
     convert = partial(_convert_role, default_issuer, has_rsa_ca=public_key.startswith("ssh-rsa "))
     yield from translate_roles(scope, _ROLE, "roles", "roles", convert)
+    if public_key and absent_values("ssh/roles/*", scope.report.version)["allow_empty_principals"]:
+        reason = f"as in {scope.report.version}, they sign without principals: set allow_empty_principals=false later"
+        scope.note(_ROLE, "roles/*", reason)
     with scope.translating("ssh configuration", "config/zeroaddress"):
         names = (scope.records.optional_json("config/zeroaddress") or {}).get("roles") or ()
         if roles := [name for name in names if f"roles/{name}" in scope.records and not scope.has_failed(_ROLE, name)]:
@@ -72,6 +76,8 @@ def _convert_role(default_issuer: tuple[str, ...], role: Fields, *, has_rsa_ca: 
         raise Unsupported("dynamic SSH keys are not supported: use a role with key_type ca or otp")
     if role.take("issuer_ref", "") not in ("", "default", *default_issuer):
         raise Unsupported("the role does not use the mount's default CA, which is the only one that is imported")
+    if role.take("key_type") == "otp":
+        role.ignore("allow_empty_principals")
     role.convert(parse_duration, "ttl", "max_ttl")
     lengths = role.take("allowed_user_key_types_lengths") or role.take("allowed_user_key_lengths", {})
     not_before_s = to_seconds(role.take("not_before_duration", 0))
