@@ -103,6 +103,7 @@ migration:
   replay: integration/client/migration/test_migrate_replay.py
   rehearsal: integration/client/migration/test_migrate_rehearse.py::test_verdict_is_ready_without_differences
   execution in a rehearsal: integration/client/migration/test_rehearsal_execution.py::test_every_role_and_key_is_executed
+  older versions of Vault: integration/client/migration/test_vault_versions.py::test_cutover_from_the_oldest_version_finds_no_difference
   preflight: integration/client/migration/test_migrate_preflight.py::test_each_node_reaches_each_system
   cutover: integration/client/migration/test_cutover.py
   rollback: integration/server/rollback/test_rollback_round_trip.py

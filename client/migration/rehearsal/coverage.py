@@ -7,6 +7,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from holdfast.client.migration.rehearsal.uses import Use, find_use
 from holdfast.client.migration.replay.comparison import Observation
 from holdfast.client.migration.replay.entries import Verdict
 from holdfast.client.migration.replay.report import UNKNOWN
@@ -16,6 +17,9 @@ GROUPS_MAX = 100_000
 
 SECRETS_MAX = 10_000
 """The number of logged KV paths that are read on the node."""
+
+USES_MAX = 32
+"""The number of different requests that are repeated for each role or key."""
 
 PATHS_MAX = 100
 
@@ -101,12 +105,19 @@ class Coverage:
     def __init__(self) -> None:
         self.roles: dict[str, Outcome] = {}
         """By the path of each role and key."""
+        self.uses: dict[str, dict[Use, Outcome]] = defaultdict(dict)
+        """By the path of each role and key, and by the logged requests for it."""
         self.secrets: dict[str, Outcome] = {}
         """By the path of each logged KV read."""
         self.logins: set[str] = set()
         """The path of each role and user with which an application can log in."""
-        self._groups: dict[tuple[str, Route, str], Requests] = defaultdict(Requests)
-        """By application, route, and the role or secret whose outcome applies."""
+        self._groups: dict[tuple[str, Route, str, Use | None], Requests] = defaultdict(Requests)
+        """By application, route, and the role or secret and the use whose outcomes apply."""
+
+    @property
+    def used_roles(self) -> set[str]:
+        """The paths of the roles, keys and secrets with which Vault served a logged request."""
+        return {target for _, _, target, _ in self._groups}
 
     def observe(self, seen: Observation) -> None:
         """Count one logged request."""
@@ -114,26 +125,31 @@ class Coverage:
         path = call.namespace + call.path
         outcome = _classify(seen)
         target = seen.role if outcome.status is Status.AUTHORIZED else ""
+        use = find_use(seen) if target else None
+        if use and len(self.uses[target]) < USES_MAX:
+            self.uses[target][use] = outcome
         is_kv_read = call.operation == "read" and seen.decision.route.startswith("kv:") and seen.entry.has_result
         if is_kv_read and outcome.status is Status.AUTHORIZED:
             if len(self.secrets) < SECRETS_MAX:
                 self.secrets[path] = outcome
             target = path if path in self.secrets else ""
         mount = seen.decision.mount and call.namespace + seen.decision.mount
-        key = seen.application, Route(call.operation, mount, seen.decision.route, outcome), target
+        key = seen.application, Route(call.operation, mount, seen.decision.route, outcome), target, use
         if key not in self._groups and len(self._groups) >= GROUPS_MAX:
-            key = "other applications", Route("", "", "", Outcome(Status.NOT_COVERED, "the report is full")), ""
+            key = "other applications", Route("", "", "", Outcome(Status.NOT_COVERED, "the report is full")), "", None
         self._groups[key].add(1, path)
 
     def list_applications(self) -> list[Application]:
         """Return the applications, the least covered first. A login role that no request used counts as one."""
         by_name: dict[str, dict[Route, Requests]] = defaultdict(lambda: defaultdict(Requests))
-        for (name, route, target), group in self._groups.items():
+        for (name, route, target, use), group in self._groups.items():
             outcome = self.secrets.get(target) or self.roles.get(target) or route.outcome
+            if use and outcome.status is Status.EXECUTED:
+                outcome = self.uses[target].get(use, route.outcome)
             if target and outcome.status is Status.NOT_COVERED:  # the replay has authorized the request
                 outcome = outcome._replace(status=Status.AUTHORIZED)
             by_name[name][route._replace(outcome=outcome)].add(group.count, *sorted(group.paths))
-        for path in self.logins - {target for _, _, target in self._groups}:
+        for path in self.logins - self.used_roles:
             by_name.setdefault(path, {})
         order = (Status.NOT_COVERED, Status.AUTHORIZED, Status.EXECUTED)
         applications = (Application(name, dict(requests)) for name, requests in by_name.items())

@@ -22,10 +22,11 @@ from holdfast.client.migration.rehearsal.setup_checks import (
     is_locked,
 )
 from holdfast.client.migration.rehearsal.templates import TEMPLATES, check_templates
+from holdfast.client.migration.rehearsal.version_checks import VERSION, check_version
 from holdfast.client.migration.snapshot import importer
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import SnapshotError
-from holdfast.client.migration.snapshot.layout import read_namespaces
+from holdfast.client.migration.snapshot.layout import Namespace, read_namespaces, read_version
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.snapshot.seals import SealConfig
 from holdfast.client.migration.snapshot.translators.catalog import FILE_KIND
@@ -79,6 +80,7 @@ def rehearse(
     run(RENEWALS, _counting(lambda counts: check_renewals(node.client, unlocked, counts)))
     coverage = Coverage()
     run(logs.REPLAY, logs.check_logs(node.client, audit_logs, progress, coverage, node.limits))
+    run(VERSION, _check_version(namespaces, coverage))
     # The remaining checks write to the node.
     run(TEMPLATES, _counting(lambda counts: check_templates(node.client, unlocked, counts)))
     system = node.system._replace(api_addr=read_api_addr(namespaces[0].records))
@@ -99,6 +101,12 @@ def _check_configuration(barrier: Barrier, node: ThrowawayNode) -> _Check:
     yield from check_configuration(node, seal_type)
     file = "the file was checked" if node.has_vault_config else "no file was given"
     return f"the {seal_type} seal decrypts the snapshot; {file}"
+
+
+def _check_version(namespaces: Sequence[Namespace], coverage: Coverage) -> _Check:
+    version = read_version(namespaces[0].records)
+    yield from check_version(version, namespaces, coverage)
+    return str(version)
 
 
 def _import(barrier: Barrier, node: ThrowawayNode, progress: importer.Progress) -> _Check:

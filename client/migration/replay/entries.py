@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple, TypeVar
 
 from holdfast.client.migration.replay.dry_run import UNKNOWN
-from holdfast.client.migration.replay.inventory import Inventory
+from holdfast.client.migration.replay.inventory import UNSET_VALUES, Inventory
 from holdfast.client.migration.replay.sizes import Excess, find_excess
 
 T = TypeVar("T")
@@ -66,6 +66,14 @@ class Call(NamedTuple):
     metadata: tuple[tuple[str, str], ...]
 
 
+class Batch(NamedTuple):
+    """A `batch_input` for which Vault returned results."""
+
+    parameters: frozenset[str]
+    """The names of those that have a value in some item."""
+    has_invalid_item: bool
+
+
 class Entry(NamedTuple):
     """One audit entry."""
 
@@ -83,6 +91,7 @@ class Entry(NamedTuple):
     role: str
     """The role or, without one, the user with which the token logged in."""
     excess: Excess | None = None
+    batch: Batch | None = None
 
 
 def parse_entry(entry: dict[str, Any], inventory: Inventory) -> Entry:
@@ -106,7 +115,23 @@ def parse_entry(entry: dict[str, Any], inventory: Inventory) -> Entry:
         _text(auth, "display_name"),
         role,
         inventory.limits and find_excess(_get(request, "data", dict), _get(request, "headers", dict), inventory.limits),
+        _parse_batch(_get(request, "data", dict), _get(response, "data", dict), inventory),
     )
+
+
+def _parse_batch(request: dict[str, Any], response: dict[str, Any], inventory: Inventory) -> Batch | None:
+    items = request.get("batch_input")
+    results = response.get("batch_results")
+    if not isinstance(items, list) or not isinstance(results, list):
+        return None
+
+    def find_names(objects: list[Any]) -> frozenset[str]:
+        fields = (field for one in objects if isinstance(one, dict) for field in one.items())
+        return frozenset(
+            name for name, value in fields if value and inventory.values.get(str(value), value) not in UNSET_VALUES
+        )
+
+    return Batch(find_names(items), "error" in find_names(results))
 
 
 def _parse_call(request: dict[str, Any], auth: dict[str, Any], metadata: dict[str, Any], inventory: Inventory) -> Call:

@@ -22,8 +22,9 @@ _NUMBER = re.compile(r"-?\b[0-9]+(?:\.[0-9]+)?\b")
 
 _METADATA_KEY = re.compile(r"identity\.entity\.aliases\.[^.]+\.metadata\.(.+?)\s*\}\}")
 
-_COMMON_VALUES = ("", "0", "0s", "true", "false", "default")
-"""Values that often mean "not requested", and so decide whether an unsupported parameter is rejected."""
+UNSET_VALUES = ("", "0", "0s", "false")
+_COMMON_VALUES = (*UNSET_VALUES, "true", "default", "user", "host")
+"""Values that decide whether a request is rejected: those that often mean "not requested", and SSH's `cert_type`."""
 
 
 @dataclass

@@ -10,11 +10,14 @@ from typing import Any
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 
 from holdfast.client.migration.rehearsal.execution.trial import NAME, Mismatch, Skipped, Trial, now
+from holdfast.client.migration.rehearsal.uses import Use
 
 _MESSAGE = NAME.encode()
 _INPUT = base64.b64encode(_MESSAGE).decode()
 _NONCE = bytes(12)
 _CIPHERS: Mapping[str, Any] = {"aes128-gcm96": AESGCM, "aes256-gcm96": AESGCM, "chacha20-poly1305": ChaCha20Poly1305}
+_RESULTS = {"ciphertext": ("encrypt", "plaintext"), "signature": ("sign", "input"), "hmac": ("hmac", "input")}
+"""The parameters that an earlier request returns, each with that request's action and input."""
 _TOTP_DIGESTS = ("sha1", "sha256", "sha512", "md5")
 
 
@@ -48,6 +51,20 @@ def use_transit_key(trial: Trial) -> Iterator[Mismatch]:
         expected = prefix + base64.b64encode(hmac.digest(base64.b64decode(secret), _MESSAGE, "sha256")).decode()
         if trial.write(f"hmac/{name}", input=_INPUT)["data"]["hmac"] != expected:
             yield Mismatch("hmac", "its HMACs differ from Vault's")
+
+
+def sample_transit(trial: Trial, use: Use) -> dict[str, Any]:
+    """Return values for the parameters of a logged request. The key itself makes ciphertexts and signatures."""
+    samples: dict[str, Any] = dict.fromkeys(("plaintext", "input", "context", "associated_data", "reference"), _INPUT)
+    samples["nonce"] = base64.b64encode(_NONCE).decode()
+    samples["key_version"] = trial.stored["latest_version"]
+    samples["partial_failure_response_code"] = 200
+    samples["bits"] = 256
+    context = dict.fromkeys(use.names & {"context", "associated_data"}, _INPUT)
+    for result, (action, source) in _RESULTS.items():
+        if result in use.names:
+            samples[result] = trial.write(f"{action}/{trial.name}", **{source: _INPUT}, **context)["data"][result]
+    return samples
 
 
 def use_totp_key(trial: Trial) -> Iterator[Mismatch]:

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from holdfast.client.migration.rehearsal.execution.trial import NAME, Mismatch, Skipped, Trial
+from holdfast.client.migration.rehearsal.uses import Use
 from holdfast.client.migration.snapshot.fields import to_seconds
 from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration
 
@@ -37,6 +38,27 @@ def use_role(trial: Trial) -> Iterator[Mismatch]:
         yield Mismatch("issuer", "its certificates have another issuer than in Vault")
     elif issuer.get("ca_chain") and _load(issued.get("ca_chain") or ()) != chain:
         yield Mismatch("chain", "its certificates come with another CA chain than in Vault")
+
+
+def sample(trial: Trial, use: Use) -> dict[str, Any]:
+    """Return values for the parameters of a logged request."""
+    role = trial.stored
+    issuer = _find_issuer(trial, role.get("issuer") or "default")
+    chain = _load(issuer.get("ca_chain") or [issuer["certificate"]])
+    if _predict_lifetime(trial, issuer, chain[0])[1] and "ttl" not in use.names:
+        raise Skipped("by now, the certificate would outlive its issuer in Vault too")
+    if use.action == "issue" and role["key_type"] == "any":
+        raise Skipped("the log hides the type of the key")
+    name = _choose_name(trial, chain)
+    return {
+        "csr": _make_csr(role["key_type"], role.get("key_bits") or 0, name),
+        "common_name": name,
+        "alt_names": name,
+        "exclude_cn_from_sans": True,
+        "format": "pem",
+        "private_key_format": "pkcs8",
+        "ttl": 30,
+    }
 
 
 def use_issuer(trial: Trial) -> Iterator[Mismatch]:

@@ -13,7 +13,9 @@ from holdfast.client.migration.accepted import make_id
 from holdfast.client.migration.rehearsal.coverage import Coverage, Outcome, Status
 from holdfast.client.migration.rehearsal.execution import keys, pki, ssh, tokens
 from holdfast.client.migration.rehearsal.execution.api import Api, Rejected
+from holdfast.client.migration.rehearsal.execution.repetition import Sample, repeat
 from holdfast.client.migration.rehearsal.execution.trial import Mismatch, Skipped, SystemSettings, Trial
+from holdfast.client.migration.rehearsal.uses import Use
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
 from holdfast.client.migration.snapshot.layout import Namespace
 from holdfast.common.migration.findings import Finding, Severity
@@ -21,12 +23,14 @@ from holdfast.common.migration.findings import Finding, Severity
 EXECUTION = "execution"
 
 _FIX = "Set the value explicitly in Vault, or correct the role or key in Holdfast before the activation."
+_USE_FIX = "Change the application's request, or the role or key: see 'Vault versions'."
 
 
 class _Kind(NamedTuple):
     stored_at: str
     served_at: str
     use: Callable[[Trial], Iterator[Mismatch]]
+    sample: Sample | None = None
 
 
 _KINDS: Mapping[tuple[str, str], Sequence[_Kind]] = {
@@ -34,10 +38,13 @@ _KINDS: Mapping[tuple[str, str], Sequence[_Kind]] = {
     ("auth", "token"): [_Kind("roles/", "roles/", tokens.use_token_role)],
     ("auth", "userpass"): [_Kind("user/", "users/", tokens.use_user)],
     ("mounts", "identity"): [_Kind("oidc_tokens/roles/", "oidc/role/", tokens.use_identity_role)],
-    ("mounts", "pki"): [_Kind("role/", "roles/", pki.use_role), _Kind("config/issuer/", "issuer/", pki.use_issuer)],
-    ("mounts", "ssh"): [_Kind("roles/", "roles/", ssh.use_role)],
+    ("mounts", "pki"): [
+        _Kind("role/", "roles/", pki.use_role, pki.sample),
+        _Kind("config/issuer/", "issuer/", pki.use_issuer),
+    ],
+    ("mounts", "ssh"): [_Kind("roles/", "roles/", ssh.use_role, ssh.sample)],
     ("mounts", "totp"): [_Kind("key/", "keys/", keys.use_totp_key)],
-    ("mounts", "transit"): [_Kind("policy/", "keys/", keys.use_transit_key)],
+    ("mounts", "transit"): [_Kind("policy/", "keys/", keys.use_transit_key, keys.sample_transit)],
 }
 """By mount table and type. An inactive node does run logins, so no method that asks another server may be listed."""
 
@@ -58,6 +65,8 @@ def execute(
             outcome = Outcome(Status.DIFFERENT, mismatches[0].problem) if mismatches else Outcome(Status.EXECUTED)
             for aspect, problem in mismatches:
                 yield Finding(Severity.DIFFERENT, EXECUTION, path, problem, make_id(EXECUTION, path, aspect), _FIX)
+            if kind.sample:
+                yield from _repeat_uses(trial, path, coverage.uses[path], kind.sample)
         coverage.roles[path] = outcome
         counts[outcome.status] += 1
         if outcome.status is Status.NOT_COVERED and kind.use is not pki.use_issuer:  # a chain has CAs without keys
@@ -96,6 +105,15 @@ def _use(kind: _Kind, trial: Trial) -> list[Mismatch]:
         return [Mismatch("rejected", f"Holdfast rejects a request that its settings allow in Vault: {error}")]
     except (*DECODING_ERRORS, UnsupportedAlgorithm):
         raise Skipped("its record or its result has a form that the rehearsal cannot interpret") from None
+
+
+def _repeat_uses(trial: Trial, path: str, uses: dict[Use, Outcome], sample: Sample) -> Iterator[Finding]:
+    for use in uses:
+        with suppress(Skipped, *DECODING_ERRORS):  # it remains only authorized
+            uses[use] = repeat(trial, use, sample)
+        if uses[use].status is Status.DIFFERENT:
+            case = make_id(EXECUTION, path, str(use))
+            yield Finding(Severity.DIFFERENT, EXECUTION, path, uses[use].reason, case, _USE_FIX)
 
 
 def _read_secret(api: Api, path: str) -> Outcome:

@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from holdfast.client.migration.rehearsal.execution.pki import generate_key
 from holdfast.client.migration.rehearsal.execution.trial import NAME, Mismatch, Skipped, Trial
+from holdfast.client.migration.rehearsal.uses import Use
 from holdfast.client.migration.snapshot.translators.engines.objects import parse_duration
 
 _KEY_TYPES = {
@@ -24,6 +25,7 @@ _KEY_TYPES = {
     **dict.fromkeys(("ec", "ecdsa"), ("ec", 0)),
     **{f"ecdsa-sha2-nistp{bits}": ("ec", bits) for bits in (256, 384, 521)},
 }
+_OPTION_VALUES = {"force-command": NAME, "source-address": "192.0.2.1/32"}
 _TEMPLATES = ("allowed_users_template", "allowed_domains_template", "default_user_template")
 
 
@@ -32,15 +34,30 @@ def use_role(trial: Trial) -> Iterator[Mismatch]:
     return _use_otp(trial) if trial.stored["key_type"] == "otp" else _use_ca(trial)
 
 
+def sample(trial: Trial, use: Use) -> dict[str, Any]:
+    """Return values for the parameters of a logged request."""
+    if use.action == "issue" and trial.stored.get("allowed_user_key_types_lengths"):
+        raise Skipped("the log hides the type of the key")
+    cert_type = use.cert_type or _default_type(trial.stored)
+    options: dict[str, dict[str, str]] = {}
+    for parameter, key in use.options:
+        options.setdefault(parameter, {})[key] = _OPTION_VALUES.get(key, "")
+    return {
+        **options,
+        "public_key": _make_public_key(trial.stored),
+        "cert_type": cert_type,
+        "valid_principals": _choose_principal(trial, cert_type),
+        "key_type": "ed25519",
+        "key_id": NAME,
+        "ttl": 1,
+    }
+
+
 def _use_ca(trial: Trial) -> Iterator[Mismatch]:
     role = trial.stored
     ca_key = _read_ca_key(trial)
-    cert_type = "user" if role.get("allow_user_certificates") else "host"
-    principal = _find_principal(role, cert_type)
-    if not principal or any(map(role.get, (*_TEMPLATES, "default_extensions_template"))):  # they depend on the caller
-        opened = {"allowed_users": "*", "allowed_domains": "*", "default_user": "", "default_extensions": {}}
-        trial.write(f"roles/{trial.name}", **trial.read(f"roles/{trial.name}") | opened)
-        principal = NAME
+    cert_type = _default_type(role)
+    principal = _choose_principal(trial, cert_type)
     issued = trial.write(
         f"sign/{trial.name}", public_key=_make_public_key(role), cert_type=cert_type, valid_principals=principal
     )
@@ -75,6 +92,22 @@ def _read_ca_key(trial: Trial) -> str:
     if not key and "public_key" not in records:
         raise Skipped("its mount has no CA")
     return str(key or records.read("public_key").decode())
+
+
+def _default_type(role: Mapping[str, Any]) -> str:
+    return "user" if role.get("allow_user_certificates") else "host"
+
+
+def _choose_principal(trial: Trial, cert_type: str) -> str:
+    """Return a principal that the role allows. If those depend on the caller, open the role to any."""
+    role = trial.stored
+    principal = _find_principal(role, cert_type)
+    if principal and not any(map(role.get, (*_TEMPLATES, "default_extensions_template"))):
+        return principal
+    default_user = NAME if role.get("default_user") else ""
+    opened = {"allowed_users": "*", "allowed_domains": "*", "default_user": default_user, "default_extensions": {}}
+    trial.write(f"roles/{trial.name}", **trial.read(f"roles/{trial.name}") | opened)
+    return NAME
 
 
 def _find_principal(role: Mapping[str, Any], cert_type: str) -> str:

@@ -95,6 +95,14 @@ def send_requests(vault: RaftVault, log: Path) -> None:
     vault.call("POST", "kv/app", {"password": "new"}, token=tokens["writer"])
     path = "transit/encrypt/aes256-gcm96"
     vault.call("POST", path, {"batch_input": [{"plaintext": "YQ=="}] * 600}, token=tokens["batch"])
+    for key, context in {"convergent": {"context": "YQ=="}, "rsa-2048": {}}.items():
+        ciphertext = vault.write(f"transit/datakey/wrapped/{key}", bits=128, **context)["data"]["ciphertext"]
+        vault.write(f"transit/rewrap/{key}", ciphertext=ciphertext, key_version=1, **context)
+        vault.write(f"transit/decrypt/{key}", batch_input=[{"ciphertext": ciphertext, "reference": "a", **context}])
+    for action, result in {"sign": "signature", "hmac": "hmac"}.items():
+        proof = vault.write(f"transit/{action}/derived", input="YQ==", context="YQ==")["data"][result]
+        vault.write("transit/verify/derived", input="YQ==", context="YQ==", **{result: proof})
+    vault.write("ssh/issue/host", cert_type="host", valid_principals="b.a.example", key_type="ed25519")
     vault.write("sys/config/auditing/request-headers/content-length", hmac=False)
     vault.call("POST", path, {"batch_input": [{"plaintext": "YWJj" * 100_000}] * 6}, token=tokens["measured"])
     vault.read("sys/raw/core/audit")
@@ -147,6 +155,11 @@ def test_each_application_has_the_status_of_its_weakest_request(rehearsal: Simpl
         "auth/approle/role/app": "not_covered",
     }
     assert {name: statuses[name] for name in expected} == expected
+
+
+def test_logged_requests_are_repeated_with_their_parameters(rehearsal: SimpleNamespace) -> None:
+    (root,) = (row for row in rehearsal.report["applications"] if row["name"] == "root")
+    assert [group["status"] for group in root["requests"] if group["mount"] in ("ssh/", "transit/")] == ["executed"] * 7
 
 
 def test_large_request_and_stricter_rule_are_differences_but_raw_access_is_not(rehearsal: SimpleNamespace) -> None:
