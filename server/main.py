@@ -23,7 +23,7 @@ from holdfast.server.diagnose.command import diagnose
 from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.join.command import join
 from holdfast.server.recovery.command import recover
-from holdfast.server.rollback.command import rollback
+from holdfast.server.rollback.command import rollback, rollback_forecast
 from holdfast.server.upgrade.command import upgrade_review
 from holdfast.server.vault_seal import unwrap_vault_key
 
@@ -250,13 +250,16 @@ def server(context: click.Context, /, config: tuple[Path, ...], **flags: Any) ->
 @click.argument("folder", type=click.Path(exists=True, file_okay=False, path_type=Path))
 @click.option("--vault-config", type=_CONFIG, metavar="FILE", help="Vault's configuration file or folder.")
 @click.option("--plugin-directory", default="", metavar="DIRECTORY", help="The directory with the plugins' files.")
+@click.option("--setting", multiple=True, metavar="NAME=VALUE", help="A setting of the cluster that will import.")
 @click.pass_context
-def rehearsal_node(context: click.Context, folder: Path, vault_config: Path | None, plugin_directory: str) -> None:
+def rehearsal_node(
+    context: click.Context, folder: Path, vault_config: Path | None, plugin_directory: str, setting: tuple[str, ...]
+) -> None:
     """Run the throwaway node of `holdfast migrate rehearse` in an empty FOLDER, until standard input closes."""
     _prepare_process()
     from holdfast.server.rehearsal import run_rehearsal_node
 
-    context.exit(run_rehearsal_node(folder, vault_config, plugin_directory))
+    context.exit(run_rehearsal_node(folder, vault_config, plugin_directory, setting))
 
 
 cli.add_command(recover)
@@ -265,6 +268,7 @@ cli.add_command(diagnose)
 cli.add_command(config_commands)
 cli.add_command(unwrap_vault_key)
 cli.add_command(rollback)
+cli.add_command(rollback_forecast)
 cli.add_command(upgrade_review)
 
 

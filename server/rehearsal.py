@@ -1,11 +1,11 @@
-"""`holdfastd rehearsal-node`: the throwaway node into which `holdfast migrate rehearse` imports a snapshot.
+"""`holdfastd rehearsal-node`: the throwaway node into which a rehearsal or a preflight imports a snapshot.
 
 It is a development node with three differences: its audit devices discard their entries, its port accepts only the
 certificate in its folder, and it stops when standard input closes, so it does not outlive a client that is killed.
 Its key share exists only in memory, so the data in its folder cannot be decrypted afterwards.
 
-Once the node serves, it prints one line of JSON: its address, TLS files, root token, size limits, and the TTLs of
-Vault's configuration with the notes about it.
+Once the node serves, it prints one line of JSON: its address, TLS files, root token, unseal key, size limits, and the
+TTLs of Vault's configuration with the notes about it.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import json
 import shutil
 import signal
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -38,20 +38,25 @@ _ADOPTED = ("default_lease_ttl", "max_lease_ttl", "insecure_settings", "plugin_a
 _DISK_RESERVE = "16MiB"
 
 
-def run_rehearsal_node(folder: Path, vault_config: Path | None, plugin_directory: str) -> int:
-    """Run the node in an empty folder, remove the folder, and return the exit code. Raises ConfigError."""
+def run_rehearsal_node(
+    folder: Path, vault_config: Path | None, plugin_directory: str, settings: Sequence[str] = ()
+) -> int:
+    """Run the node in an empty folder, remove the folder, and return the exit code. Raises ConfigError.
+
+    settings: each NAME=VALUE replaces a setting of Vault's configuration.
+    """
     if any(folder.iterdir()):
         raise ConfigError(f"{folder} is not empty, and the node deletes its folder: name an empty one")
     try:
-        return run_loop(_run(folder, vault_config, plugin_directory))
+        return run_loop(_run(folder, vault_config, plugin_directory, dict(item.split("=", 1) for item in settings)))
     finally:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-async def _run(folder: Path, vault_config: Path | None, plugin_directory: str) -> int:
+async def _run(folder: Path, vault_config: Path | None, plugin_directory: str, settings: Mapping[str, str]) -> int:
     review = config_file.Review({}, []) if vault_config is None else config_file.review(vault_config)
     options = dev.DevOptions(for_import=True, tls_only=True, log=LogConfig(level="error", format="console"))
-    config = _restrict(dev.node_config(folder, options), review.document)
+    config = _restrict(dev.node_config(folder, options), {**review.document, **settings})
     if plugin_directory:  # the node only checks the files: no plugin starts before an activation
         config = msgspec.structs.replace(config, plugin_directory=plugin_directory, plugin_allow_node_user=True)
     configure(config.log, node_id=config.node_id)
@@ -77,7 +82,7 @@ async def _run(folder: Path, vault_config: Path | None, plugin_directory: str) -
     }
 
     async def prepare(handle: Handle) -> None:
-        _, description["token"] = await dev.set_up(handle, options)
+        description["unseal_key"], description["token"] = await dev.set_up(handle, options)
 
     def announce() -> None:
         loop = asyncio.get_running_loop()

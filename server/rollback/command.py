@@ -71,6 +71,20 @@ def rollback(file: Path, target: str, style: str, **flags: Any) -> int:
     return report.exit_code
 
 
+@click.command("rollback-forecast", hidden=True)
+@click.argument("file", type=_PATH)
+def rollback_forecast(file: Path) -> None:
+    """Plan a rollback for `holdfast migrate preflight`. The unseal key is on standard input."""
+    import asyncio
+
+    from holdfast.cluster.seal.providers.process_hardening import guard_memory
+    from holdfast.server.rollback.forecast import forecast
+
+    guard_memory()
+    with closing(_connect("")) as vault:
+        _show(asyncio.run(forecast(file, _read_shares((), 1), vault)), "json")
+
+
 def _show(report: Report, style: str) -> None:
     click.echo(json.dumps(report.as_json(), indent=2) if style == "json" else report.as_text())
 
@@ -113,6 +127,9 @@ async def _open_snapshot(path: Path, vault: Vault, flags: dict[str, Any]) -> Sna
         await check_recovery_access(vault)
     elif not flags["offline"]:
         await check_access(vault)  # before several people enter their keys
+        version = await vault.version()
+        if warning := version.rollback_warning if version.number else "Vault hides its version, which may be untested":
+            click.echo(f"Warning: {warning}.", err=True)
     return Snapshot(file, await _root_key(file, flags["unseal_key_file"], flags["seal_config"]), Runtime())
 
 

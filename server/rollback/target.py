@@ -42,6 +42,9 @@ async def check_access(vault: Vault) -> str:
     try:
         if "holdfast" in str((await vault.status()).get("version")):
             raise FailedPrecondition(f"{vault.address} is Holdfast: use Vault's own address, not the load balancer's")
+        version = await vault.version()
+        if version.number and version.rollback_refusal:  # a listener can redact the version
+            raise FailedPrecondition(version.rollback_refusal)
         token = await vault.read("auth/token/lookup-self") or {}
     except Rejected as error:
         raise FailedPrecondition(f"cannot use the token at {vault.address}: {error}") from None

@@ -12,7 +12,7 @@ from typing import Any
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.runtime import Runtime
-from holdfast.common import json_codec
+from holdfast.common import insecure, json_codec
 from holdfast.core.drill import check_not_drill
 from holdfast.core.imports.engine import find_content
 from holdfast.core.imports.state import Phase, import_state
@@ -109,7 +109,7 @@ class PreflightPaths:
     async def _read(self, ctx: ActionContext) -> Response:
         content = await find_content(await self._check_allowed(ctx))
         nodes = sorted(peer.member.node_id for peer in self._raft.status().peers)
-        return Response(data={"nodes": nodes, "content": content})
+        return Response(data={"nodes": nodes, "content": content, "forbids_insecure_settings": insecure.is_forbidden()})
 
     async def _relay(self, ctx: ActionContext) -> Response:
         txn = await self._check_allowed(ctx)

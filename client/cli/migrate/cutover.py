@@ -225,7 +225,10 @@ def format_differences(title: str, differences: Sequence[Finding]) -> str:
     """Return a titled list, or "" if it would be empty."""
     from holdfast.client.cli.migrate.output import LINES_MAX
 
-    lines = [f"  {item.kind} {plain(item.name)}: {plain(item.reason)}" for item in differences[:LINES_MAX]]
+    lines = []
+    for item in differences[:LINES_MAX]:
+        lines.append(f"  {f'{item.kind} {plain(item.name)}'.strip()}: {plain(item.reason)}")
+        lines += (f"      {plain(values)}" for values in item.examples)
     if len(differences) > LINES_MAX:
         lines.append(f"  and {len(differences) - LINES_MAX:,} more (use -format=json to list all)")
     return "\n".join((f"{title}: {len(differences):,}", *lines)) if differences else ""

@@ -3,28 +3,21 @@
 from __future__ import annotations
 
 import os
-import signal
-import threading
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from pathlib import Path
-from typing import NoReturn
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.migrate.acceptance import accepted_option
 from holdfast.client.cli.migrate.snapshot import check_prerequisites, key_options, open_file, unlock
+from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
 from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.local_errors import LocalError
 from holdfast.client.migration.accepted import read_accepted
-from holdfast.client.system import signals
 
 EXIT_NOT_READY = 3
-
-
-class _Terminated(BaseException):
-    """The process received a signal that ends it."""
 
 
 @click.command(cls=Command, context_settings=SETTINGS)
@@ -113,14 +106,14 @@ def rehearse(
         _create_folder(folder)
     line = ProgressLine()
     try:
-        with _raising_on_termination(), ExitStack() as stack:
+        with raising_on_termination(), ExitStack() as stack:
             stack.callback(line.end)
             stream = stack.enter_context(open_file(snapshot))
             node = stack.enter_context(throwaway_node(holdfastd, config, plugin_directory))
             register_plugins(node.client, plugin_directory, plugins)
             barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line, vault_config=config))
             report = run.rehearse(barrier, node, audit_logs, accepted_ids, line.print_message)
-    except _Terminated as ended:
+    except Terminated as ended:
         return -int(ended.args[0])
     try:
         if folder is not None:
@@ -137,18 +130,3 @@ def _create_folder(folder: Path) -> None:
         raise LocalError(f"cannot create {folder}: {error.strerror}.", field="report") from None
     if not os.access(folder, os.W_OK | os.X_OK):
         raise LocalError(f"cannot write to {folder}: choose another folder.", field="report")
-
-
-@contextmanager
-def _raising_on_termination() -> Iterator[None]:
-    """Turn SIGTERM and SIGHUP into an exception, so that the node is removed before this process ends."""
-
-    def stop(number: int, _frame: object) -> NoReturn:
-        raise _Terminated(number)
-
-    with ExitStack() as stack:
-        numbers = signals.available("SIGTERM", "SIGHUP")
-        for number in numbers if threading.current_thread() is threading.main_thread() else ():
-            if signal.getsignal(number) is signal.SIG_DFL:  # nohup ignores SIGHUP
-                stack.callback(signal.signal, number, signal.signal(number, stop))
-        yield

@@ -23,6 +23,12 @@ if TYPE_CHECKING:
 VAULT_TOKEN_FILE = ".vault-token"  # noqa: S105  a file name
 
 
+def find_vault_token(app: App) -> str:
+    """Return the token for Vault, or ""."""
+    token = (app.environment.get("VAULT_TOKEN") or app.environment.get("BAO_TOKEN") or "").strip()
+    return token or read_token_file(app.home / VAULT_TOKEN_FILE) or ""
+
+
 def vault_api(app: App, address: str, on_progress: Callable[[str], None]) -> JsonApi:
     """Return a client for Vault's API at `address`, or else at VAULT_ADDR. `on_progress` receives progress messages."""
 
@@ -32,7 +38,7 @@ def vault_api(app: App, address: str, on_progress: Callable[[str], None]) -> Jso
     address = address or getenv("ADDR")
     if not address:
         raise LocalError("specify the source with -source=https://vault.example:8200 or VAULT_ADDR.", field="source")
-    token = getenv("TOKEN") or read_token_file(app.home / VAULT_TOKEN_FILE)
+    token = find_vault_token(app)
     if not token:
         raise LocalError("no token for the source: set VAULT_TOKEN, or run `vault login`.", field="source")
     headers = {"X-Vault-Token": checked_token(token), "X-Vault-Request": "true"}

@@ -17,8 +17,8 @@ from holdfast.common.migration.findings import Finding, Severity
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 
 PASSED = "passed"
+PATH = "sys/import/preflight"
 
-_PATH = "sys/import/preflight"
 _CONCURRENCY = 4
 _WITHOUT_REJECTION = (PASSED, "failed")
 
@@ -37,7 +37,7 @@ class Attempt(NamedTuple):
 def read_nodes(client: Client) -> list[str]:
     """Return the IDs of the nodes. Raises FailedPrecondition unless the cluster is empty, as an import requires."""
     try:
-        state = client.logical.read(_PATH).data or {}
+        state = client.logical.read(PATH).data or {}
     except (NotFound, Unimplemented):
         raise FailedPrecondition("this cluster has no preflight: upgrade it to the version of this command") from None
     if state["content"]:
@@ -68,7 +68,7 @@ def check_imported_plugins(client: Client, barrier: Barrier) -> list[Finding]:
     if not (targets := find_imported_plugins(barrier, read_catalog(client))):
         return []
     try:
-        nodes = (client.logical.read(_PATH).data or {})["nodes"]
+        nodes = (client.logical.read(PATH).data or {})["nodes"]
     except (NotFound, Unimplemented, FailedPrecondition):  # an earlier release, a drill, or past the activation
         return []
     return to_findings(try_targets(client, nodes, targets))
@@ -92,7 +92,7 @@ def _try_account(
     attempts = []
     blocked = ""
     for target in targets:
-        path = f"{_PATH}/{PLUGIN if target.kind == PLUGIN else 'connection'}"
+        path = f"{PATH}/{PLUGIN if target.kind == PLUGIN else 'connection'}"
         for node_id in nodes:
             if blocked or ended.is_set():
                 attempts.append(Attempt(target.kind, target.name, node_id, "not_tried", blocked))

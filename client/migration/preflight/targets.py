@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
+from holdfast.client.migration.rules import audit_path
 from holdfast.client.migration.snapshot import registry
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.layout import Mount, Namespace, read_namespaces
@@ -80,6 +81,13 @@ def plan_preflight(barrier: Barrier, catalog: Catalog) -> tuple[Report, list[Tar
 
     report = run_translators(barrier, collect, now=datetime.now(UTC), plugins=catalog)
     return report, [*targets.values(), *_select_plugins(namespaces, entries)]
+
+
+def find_untried_devices(barrier: Barrier, enabled: Container[str]) -> list[Target]:
+    """Return Vault's audit devices that the cluster lacks. A test entry could end up in Vault's own log."""
+    reason = "the import will test it: to do so now, run `holdfast audit enable` with this path"
+    paths = (audit_path(device.path) for device in read_namespaces(Records.open(barrier))[0].find_mounts("audit"))
+    return [Target("audit device", path, skipped=reason) for path in paths if path not in enabled]
 
 
 def find_imported_plugins(barrier: Barrier, catalog: Catalog) -> list[Target]:

@@ -7,9 +7,9 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -50,13 +50,19 @@ class ThrowawayNode:
     system: SystemSettings
     limits: SizeLimits
     has_plugin_files: bool
+    directory: Path
+    unseal_key: str = field(repr=False)
 
 
 @contextmanager
 def throwaway_node(
-    holdfastd: str, vault_config: Path | None, plugin_directory: Path | None = None
+    holdfastd: str,
+    vault_config: Path | None,
+    plugin_directory: Path | None = None,
+    *,
+    settings: Mapping[str, str] | None = None,
 ) -> Iterator[ThrowawayNode]:
-    """Run a node in a temporary folder. Raises LocalError if it cannot start."""
+    """Run a node in a temporary folder. settings: keys of node.yaml. Raises LocalError if it cannot start."""
     with ExitStack() as stack:
         try:
             folder = tempfile.mkdtemp(prefix="holdfast-rehearsal-")
@@ -65,6 +71,7 @@ def throwaway_node(
             options = [] if vault_config is None else [f"--vault-config={vault_config}"]
             if plugin_directory is not None:
                 options.append(f"--plugin-directory={plugin_directory.absolute()}")
+            options += [f"--setting={name}={value}" for name, value in (settings or {}).items()]
             process = subprocess.Popen(  # noqa: S603 - the program is Holdfast's own
                 [holdfastd, "rehearsal-node", folder, *options],
                 stdin=subprocess.PIPE,
@@ -106,6 +113,8 @@ def throwaway_node(
                 system=SystemSettings(**started["system"]),
                 limits=SizeLimits(**started["limits"]),
                 has_plugin_files=plugin_directory is not None,
+                directory=Path(folder),
+                unseal_key=started["unseal_key"],
             )
         except LocalError:
             raise

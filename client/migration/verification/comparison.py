@@ -1,4 +1,4 @@
-"""Compares objects in two stores, and records the result without any of their values."""
+"""Compares objects in two stores, and records the result without any secret value."""
 
 from __future__ import annotations
 
@@ -10,9 +10,12 @@ from itertools import islice
 
 from holdfast.client.migration.verification.reported import ReportedObjects
 from holdfast.client.migration.verification.stores import Data, Store
+from holdfast.client.migration.verification.values import format_values
 from holdfast.common.migration.findings import Finding, Severity
 from holdfast.common.migration.properties import find_changed
 from holdfast.proto.errors import HoldfastError, Unauthenticated, Unavailable
+
+ONLY_IN_HOLDFAST = "only in Holdfast"
 
 _PENDING_MAX = 256
 """The number of objects that are queued for the threads at a time."""
@@ -34,6 +37,8 @@ class Result:
     differences: list[Finding] = field(default_factory=list)
     reported: list[Finding] = field(default_factory=list)
     """The differences that the import's report explains. They do not fail the verification."""
+    values: dict[tuple[str, str], dict[str, str]] = field(default_factory=dict)
+    """By kind and name, a line for each differing property. An object that one side lacks has none."""
 
     def merge(self, other: Result) -> None:
         """Add the outcome of another comparison of the same objects, or of some of them."""
@@ -99,24 +104,32 @@ class Recorder:
         if source == target:
             return
         names = (prefix + name, (prefix if base is None or not name else base) + name.replace(":", "-"))
+        values = {}
         if source is None:
-            problem, is_reported = "only in Holdfast", False
+            finding = Finding(Severity.DIFFERENT, kind, prefix + name, ONLY_IN_HOLDFAST)
+            is_reported = False
         elif target is None:
             is_accessor = kind in ("token", "secret ID")
-            problem = "only in Vault"
+            finding = Finding(Severity.DIFFERENT, kind, prefix + name, "only in Vault")
             is_reported = self.reported.explains_absence(kind, (*names, name) if is_accessor else names)
         elif changed := find_changed({**dict.fromkeys(target, _ABSENT), **source} if exact else source, target):
-            problem = f"differs in {', '.join(changed)}"
+            values = {key: format_values(kind, key, source.get(key), target.get(key)) for key in changed}
+            finding = describe_change(kind, prefix + name, values)
             is_reported = self.reported.explains_change(kind, prefix + name, changed)
             is_reported |= self.reported.explains_substitute(kind, names, changed)
         else:
             return
-        found = self.result.reported if is_reported else self.result.differences
-        found.append(Finding(Severity.DIFFERENT, kind, prefix + name, problem))
+        self.result.values[kind, prefix + name] = values
+        (self.result.reported if is_reported else self.result.differences).append(finding)
 
     def fail(self, kind: str, name: str, problem: str) -> None:
         """Record a difference."""
         self.result.differences.append(Finding(Severity.DIFFERENT, kind, name, problem))
+
+
+def describe_change(kind: str, name: str, values: Mapping[str, str]) -> Finding:
+    """Return the difference for some properties. Their values are no part of its ID."""
+    return Finding(Severity.DIFFERENT, kind, name, f"differs in {', '.join(values)}", examples=tuple(values.values()))
 
 
 def align_all(source: Data | None, target: Data | None) -> Pair:

@@ -45,6 +45,9 @@ _MOUNT_IGNORED = (
 _SYSTEM_TTL_S_MAX = 87600 * 3600
 """The highest TTL that a node's configuration accepts."""
 
+SYSTEM_TTLS = "sys/mounts/cubbyhole/tune"
+"""This mount cannot be tuned, so it reports the system's values."""
+
 LOCKED = "cannot be compared while it is locked"
 
 CLUSTER_KINDS = (
@@ -87,8 +90,7 @@ def _compare_audit_devices(comparison: Comparison) -> None:
 
 def _compare_system_ttls(comparison: Comparison) -> None:
     """Compare the effective TTLs that mounts inherit. They are in the server's configuration, and in no snapshot."""
-    # This mount cannot be tuned, so it reports the system's values.
-    source, target = (store.read("sys/mounts/cubbyhole/tune") or {} for store in (comparison.source, comparison.target))
+    source, target = (store.read(SYSTEM_TTLS) or {} for store in (comparison.source, comparison.target))
     for name in rules.TTLS:
         if not (source.get(name) and target.get(name)):
             comparison.fail("server setting", name, "cannot be compared: sys/mounts/cubbyhole/tune does not report it")
