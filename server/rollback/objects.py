@@ -331,6 +331,8 @@ def _changed_in_vault(schema: Schema, kind: Kind, digests: str, current: Data) -
 
     def is_changed(name: str) -> bool:
         spellings = [effective.get(name, current[name]), *(schema.list_defaults(name) if current[name] == "" else ())]
+        if schema.to_effective({name: None}).get(name) == current[name]:
+            spellings.append(None)
         return all(changed_fields(digests, {name: value}) for value in spellings)
 
     return _changed_parameters(kind, current, list(filter(is_changed, changed_fields(digests, current))))

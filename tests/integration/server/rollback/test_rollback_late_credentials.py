@@ -177,9 +177,10 @@ def test_changes_in_vault_are_discarded_only_when_each_is_accepted(migrated) -> 
     assert saved.run(vault, dry_run=True).unaccepted == []
     for setting, name in OBJECTS:
         setting.change(vault, ids[name], name.split("-")[1], 3)
-    conflicts = [name for name in NAMES if not name.endswith("keep") and name != "delete-delete"]
+    conflicts = [name for name in NAMES if "keep" not in name and name != "delete-delete"]
     cases = {setting.case.format(**ids[name]) for setting, name in OBJECTS if name in conflicts}
-    cases |= {f"configuration:pki-{name}/config/issuers" for name in ("keep-delete", "change-delete")}  # the default
+    cases.add(f"pki-issuer:pki-keep-delete/issuer/{ids['keep-delete']['issuer']}")  # it must sign Holdfast's CRL
+    kept = {setting.case.format(**ids[name]) for setting, name in OBJECTS if name.startswith("keep")} - cases
     before = read_all(vault, ids)
     stopped = saved.command(vault, "-format=json", "-accept-findings")
     assert (stopped.code, set(stopped.json["unaccepted"])) == (1, cases)
@@ -187,7 +188,7 @@ def test_changes_in_vault_are_discarded_only_when_each_is_accepted(migrated) -> 
 
     report = saved.run(vault, accepted=cases)
     assert not report.is_incomplete, report.findings
-    assert read_all(vault, ids) == final
+    assert read_all(vault, ids) == final | {case: before[case] for case in kept}
 
 
 def test_changes_in_vault_after_the_preview_remain(migrated) -> None:
@@ -197,7 +198,7 @@ def test_changes_in_vault_after_the_preview_remain(migrated) -> None:
     for setting, name in objects:
         setting.change(vault, ids[name], name.split("-")[1], 3)
     before = [setting.read(vault, ids[name]) for setting, name in objects]
-    assert set(cutover.saved.run(vault).unaccepted) >= {setting.case.format(**ids[name]) for setting, name in objects}
+    assert [case.partition(":")[0] for case in cutover.saved.run(vault).unaccepted] == ["pki-issuer"]
     assert [setting.read(vault, ids[name]) for setting, name in objects] == before
 
 

@@ -66,7 +66,8 @@ def read_all(api: Api) -> dict[str, Any]:
     paths = [folder + name for folder in FOLDERS for name in (*LATE, "deleted")]
     paths += ["kv/config", "kv/data/hidden", "pki/config/crl", "pki/config/urls", "transit/keys/a"]
     paths += ["auth/approle/role/same/role-id"]
-    return {path: api.request("GET", path).json().get("data") for path in paths}
+    reads = {path: api.request("GET", path).json().get("data") or {} for path in paths}
+    return {path: {name: read[name] for name in read if "group_ids" not in name} for path, read in reads.items()}
 
 
 @pytest.fixture(scope="module")
@@ -110,9 +111,8 @@ def test_changes_in_vault_are_discarded_only_when_each_is_accepted(cutover: Cuto
     vault.write("pki/config/urls", ocsp_servers="https://ocsp.example")
     vault.write("auth/approle/role/same/role-id", role_id="replaced")
     set_members(vault, "holdfast")
-    cases = {case + name for case, _ in FOLDERS.values() for name in (*LATE, "deleted")} - {"kv-metadata:kv/deleted"}
-    cases |= {case for case, _ in SETTINGS.values()} | {"kv-secret:kv/deleted", "kv-metadata:kv/hidden"}
-    cases |= {"configuration:pki/config/urls", "role:auth/approle/role/same", "group:identity/team"}
+    cases = {case + name for case, _ in FOLDERS.values() for name in ("both", "removed", "created")}
+    cases |= {case for case, _ in SETTINGS.values()}
     before = read_all(vault)
     stopped = saved.command(vault, "-format=json", "-accept-findings")
     assert (stopped.code, set(stopped.json["unaccepted"])) == (1, cases)
@@ -121,7 +121,12 @@ def test_changes_in_vault_are_discarded_only_when_each_is_accepted(cutover: Cuto
 
     ended = saved.command(vault, *(f"-accept={case}" for case in cases))
     assert ended.code == 3, ended
-    assert [vault.read(f"auth/approle/role/{name}")["secret_id_num_uses"] for name in ("vault", "both")] == [1, 2]
+    assert [vault.read(f"auth/approle/role/{name}")["secret_id_num_uses"] for name in ("vault", "both")] == [3, 2]
+    kept = [path for path in before if path.endswith(("/vault", "/deleted", "/hidden", "/urls", "/role-id"))]
+    after = read_all(vault)
+    assert [after[path] for path in kept] == [before[path] for path in kept]
+    members = vault.read("identity/group/name/team")["member_entity_ids"]
+    assert members == [vault.read("identity/entity/name/created")["id"]]  # each side has removed one
     assert {item.kind for item in saved.run(vault, dry_run=True).changes} == {"user"}  # passwords cannot be compared
 
 
@@ -140,4 +145,6 @@ def test_writes_of_interrupted_rollback_need_no_acceptance(cutover: Cutover) -> 
             assert not saved.run(vault, seen=seen).is_incomplete
             break
         assert saved.run(vault, dry_run=True).unaccepted == [], interruptions
+    assert vault.read("pki/roles/holdfast")["key_usage"] == []
+    assert vault.read("kv/metadata/holdfast")["delete_version_after"] == "2h0m0s"
     assert len(seen) > 4 * len(FOLDERS)

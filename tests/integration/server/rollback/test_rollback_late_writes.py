@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 NAMES = ("untouched", "changed", "both", "removed", "deleted")
 LATE = ("changed", "both", "removed", "created")
 CASES = {
-    *(f"{kind}{name}" for kind in ("kv-secret:plain/", "policy:") for name in (*LATE, "deleted")),
+    *(f"{kind}{name}" for kind in ("kv-secret:plain/", "policy:") for name in ("both", "removed", "created")),
     *("kv-secret:upgraded/a", "kv-secret:dropped/folder/new", "kv-secret:dropped-2/a", "transit-key:dropped-keys/new"),
 }
 
@@ -130,6 +130,13 @@ def test_restored_older_backup_requires_acceptance(cutover: Cutover, sign: str) 
     assert sign in finding.reason
 
 
+def test_differences_of_an_older_copy_are_not_kept(cutover: Cutover) -> None:
+    vault = cutover.start("final")
+    write(vault, ("changed",), "older")
+    report = cutover.saved.run(vault, dry_run=True, accepted=["older-copy:vault"])
+    assert report.unaccepted == ["kv-secret:plain/changed", "policy:changed"]
+
+
 def test_a_vault_that_another_cluster_has_rolled_back_to_is_rejected(cutover: Cutover) -> None:
     vault = cutover.start("final")
     vault.write("sys/policies/acl/holdfast-rollback", policy="# Rollback from the Holdfast cluster other")
@@ -152,7 +159,9 @@ def test_later_writes_are_discarded_only_when_each_is_accepted(cutover: Cutover)
     assert read_all(vault) == before
 
     assert saved.run(vault, accepted=CASES).unaccepted == []
-    assert [vault.read(f"plain/{name}")["v"] for name in ("changed", "both")] == ["imported", "holdfast"]
+    assert [vault.read(f"plain/{name}")["v"] for name in ("changed", "both")] == ["plaintext-late", "holdfast"]
+    assert vault.read("sys/policies/acl/changed")["policy"].strip() == policy("plaintext-late")
+    assert not [folder for folder in ("plain", "sys/policies/acl") if "deleted" in vault.list(folder)]
     assert vault.read("sys/policies/acl/both")["policy"].strip() == policy("holdfast")
     assert vault.read("upgraded/data/a")["data"] == {"v": "imported"}
     assert not [path for path in vault.read("sys/mounts") if path.startswith("dropped")]
