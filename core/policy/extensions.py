@@ -116,6 +116,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("attention", {"read": ["read /sys/mounts", "read /sys/auth"]}),
         Extension("audit-search", {"update": [_READ_AUDIT]}),
         Extension("audit-verify", unmatched="it only checks lines that the caller already has"),
+        Extension("azure-vault", unmatched=_NEW_FEATURE),
         Extension("cluster-ca", _MEMBERSHIP),
         Extension("capacity", {"read": ["read /sys/in-flight-req", "list /auth/token/accessors"]}),
         Extension("config/vault-mode", unmatched="a change needs a root token; a read only returns the setting"),

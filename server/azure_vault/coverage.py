@@ -57,7 +57,7 @@ def _check_networks(mounts: Sequence[VaultMount], networks: VaultNetworks) -> It
         problem = "the vault's mounts accept different networks"
         if unrestricted := [mount for mount in mounts if not networks.enforced(mount)]:
             problem = f"the vault's network rules do not cover {_join_paths(unrestricted)}"
-        remedy = f"{_advise('-cidr=NETWORK', '-enforce')}, and remove other rules for its mounts, also from its parents"
+        remedy = f"{_advise('-cidr=NETWORK', '-enforce')}, and check the rules of parent namespaces"
         yield Finding("", problem, remedy)
     for mount in mounts:
         for name in networks.list_exceptions(mount):

@@ -13,7 +13,12 @@ MUTANTS = (
     Mutant(
         "network_rule_covers_one_mount",
         "an excluded address signs, and reads the private keys of certificates",
-        Edit("client/cli/azure_vault/plan.py", "_plan_networks", "state.mounts", "state.mounts[:1]"),
+        Edit(
+            "client/cli/azure_vault/plan.py",
+            "_plan_networks",
+            "for mount in state.mounts: ...",
+            "for mount in state.mounts[:1]: ...",
+        ),
         ("tests/unit/server/test_azure_vault_plans.py::test_excluded_operator_suspends_and_restores_the_rules",),
     ),
     Mutant(

@@ -99,7 +99,7 @@ def _plan_mount(state: VaultState, mount: VaultMount, settings: VaultSettings) -
     retention_s = _choose_retention_s(state, mount, settings)
     adopts = mount.state == "unmanaged"
     protects = settings.purge_protection and not mount.purge_protection
-    effects = []
+    effects = ["the vault's guarantees apply"] if mount.state in ("missing", "unused") else []
     if adopts:
         effects.append(_ADOPTION[mount.kind])
         if mount.kind == "keys" and state.exportable_keys:
