@@ -38,6 +38,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("Helm upgrades", _DEPLOYMENT),
         Change("clients of two sites", _CLIENTS),
         Change("initialization with a seal", _CLIENTS),
+        Change("preflight and rollback", _CLIENTS),
         Change("memory for clients", _CLIENTS),
         Change(
             "external groups",

@@ -12,6 +12,30 @@ def _test(file: str, name: str) -> tuple[str, ...]:
 
 MUTANTS = (
     Mutant(
+        "rollback_drops_added_restrictions",
+        "a role allows in Vault what Holdfast had forbidden",
+        Edit("server/rollback/parameters.py", "is_affected", "return name in changed", "return False"),
+        _test("test_rollback_aged", "only_restrictions_that_were_added_fail_closed"),
+    ),
+    Mutant(
+        "rollback_resets_unchanged_fields",
+        "a restriction that was added in Vault is lost",
+        Edit("server/rollback/objects.py", "_Merge._merge", "not is_absent", "False"),
+        _test("test_rollback_aged", "changed_fields_are_merged_into_vaults_object"),
+    ),
+    Mutant(
+        "rollback_keeps_values_of_older_copy",
+        "a policy from before the import's snapshot applies again",
+        Edit("server/rollback/area.py", "Area.keeps_vault_value", "self.run.is_older_copy", "False"),
+        _test("test_rollback_late_writes", "differences_of_an_older_copy_are_not_kept"),
+    ),
+    Mutant(
+        "preflight_shows_secret_values",
+        "a credential is printed",
+        Edit("client/migration/verification/values.py", "_format", "_SECRET_NAME.search(name)", "False"),
+        ("tests/unit/client/migration/test_difference_values.py",),
+    ),
+    Mutant(
         "rollback_restores_spent_token_uses",
         "a token regains the uses that it spent in Holdfast",
         Edit("server/rollback/tokens.py", "_carry_token", 'current["num_uses"] > ours.num_uses', "False"),

@@ -106,6 +106,8 @@ migration:
   older versions of Vault: integration/client/migration/test_vault_versions.py::test_cutover_from_the_oldest_version_finds_no_difference
   preflight: integration/client/migration/test_migrate_preflight.py::test_each_node_reaches_each_system
   cutover: integration/client/migration/test_cutover.py
+  preflight comparison: integration/client/migration/test_preflight_comparison.py
+  rollback of changed fields: integration/server/rollback/test_rollback_aged.py::test_changed_fields_are_merged_into_vaults_object
   rollback: integration/server/rollback/test_rollback_round_trip.py
   rollback of machine credentials and leases: integration/server/rollback/test_rollback_records.py
   Vault's configuration files: integration/server/test_vault_config_startup.py
