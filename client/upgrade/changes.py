@@ -40,6 +40,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("initialization with a seal", _CLIENTS),
         Change("preflight and rollback", _CLIENTS),
         Change("memory for clients", _CLIENTS),
+        Change("Azure attributes", _CLIENTS),
         Change(
             "external groups",
             access_checks.logins_without_groups,

@@ -305,6 +305,13 @@ groups:
         annotations:
           summary: "Revocations are failing, so credentials may still work. Run holdfast operator attention."
           runbook: docs/concepts/leases.md#failed-revocations
+      - alert: HoldfastObjectsNeedAttention
+        expr: max by (job, reason) (holdfast_attention_items{reason=~"near_limit|name_conflict"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A secret or key nears its version limit, or two keys have one name. Run holdfast operator attention."
+          runbook: docs/reference/azure-guarantees.md
       - alert: HoldfastRestoreNotRepaired
         expr: max by (job) (holdfast_attention_items{reason="restored"}) > 0
         for: 15m
