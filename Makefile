@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -283,6 +283,10 @@ test-image: wheels ## build the container image with buildah and run a node in i
 test-pods: dev ## build the image, and operate the Helm chart under a real kubelet (root; needs `make system-deps PODS=1`)
 	@tests/pods/build-images $(VENV)
 	@$(PYTEST) --no-skips --timeout 1800 tests/pods
+
+test-azure-clients: dev ## install Azure's Java and JavaScript SDKs and az, and run them through restores and failovers
+	@tests/clients/azure/install $(VENV)
+	@$(PYTEST) --no-skips --timeout 900 tests/azure_clients
 
 test-systemd: dev ## run the production tutorial, an upgrade and its rollback under a real systemd (root, cgroup v1)
 	@$(PYTEST) --no-skips --timeout 1800 tests/systemd

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Mapping
 
 from holdfast.gateways.azure.config import VaultHost
@@ -45,9 +44,6 @@ _INNER = {
 }
 """Azure's inner error codes, by the error's `kind`."""
 
-_NEW_TOKEN = base64.b64encode(b'{"access_token":{"nbf":{"essential":true,"value":"0"}}}')
-"""The claims that a challenge requests. The token endpoint ignores them, because each of its tokens is new."""
-
 
 def error_response(error: HoldfastError, kind: str = "", method: str = "GET") -> AzureResponse:
     """Return the response for an error. kind: the first segment of the request's path."""
@@ -74,12 +70,3 @@ def challenge(vault_host: VaultHost) -> tuple[bytes, bytes]:
     """
     text = f'Bearer authorization="{vault_host.url}/adfs", resource="{vault_host.resource}"'
     return b"www-authenticate", text.encode("latin-1")
-
-
-def claims_challenge(vault_host: VaultHost) -> tuple[bytes, bytes]:
-    """Return the challenge for an invalid token, such as one that a restore or a failover has lost.
-
-    Clients answer an ordinary challenge from their token cache. They log in again only if it requests claims.
-    """
-    name, value = challenge(vault_host)
-    return name, value + b', error="insufficient_claims", claims="%b"' % _NEW_TOKEN

@@ -12,10 +12,11 @@ from holdfast.core.request import Operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.azure import certificates, keys, login, secrets
 from holdfast.gateways.azure.config import AzureConfig, resolve_host
-from holdfast.gateways.azure.errors import challenge, claims_challenge, error_response
+from holdfast.gateways.azure.errors import error_response
 from holdfast.gateways.azure.letter_case import serve_in_any_case
 from holdfast.gateways.azure.managed_identity import exchange_jwt
 from holdfast.gateways.azure.requests import AzureRequest, bearer_of, call_of, check_version, header, path_of, query_of
+from holdfast.gateways.azure.token_renewal import choose_challenge
 from holdfast.gateways.azure.vault import AzureResponse, Handle, Vault, unsupported_path
 from holdfast.gateways.common.accesses import AccessTracker
 from holdfast.gateways.common.accounts import CallAccount
@@ -64,8 +65,8 @@ class AzureGateway:
                 response = error_response(error, kind, scope["method"])
                 if isinstance(error, Unauthenticated):
                     vault_host = resolve_host(header(scope["headers"], b"host"), self._places)
-                    build = claims_challenge if bearer_of(scope["headers"]) else challenge
-                    response = response._replace(headers=(build(vault_host),))
+                    challenge = choose_challenge(vault_host, scope["headers"], self._interceptor.id_bytes)
+                    response = response._replace(headers=(challenge,))
                 body = _encode(response)
             headers = [*_HEADERS, *response.headers, (b"content-length", b"%d" % len(body))]
             if response.body is not None:

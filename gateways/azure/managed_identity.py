@@ -16,12 +16,16 @@ from holdfast.gateways.common.call import Call, request_of
 from holdfast.proto.errors import NotFound, PermissionDenied, Unauthenticated
 
 _JWT = re.compile(r"ey[\w-]+\.[\w-]+\.[\w-]+")
-"""A signed JWT. No token of Holdfast or Vault has this form."""
+
+
+def is_jwt(token: str) -> bool:
+    """Return whether a bearer token has the form of a signed JWT, which no token of Holdfast has."""
+    return _JWT.fullmatch(token) is not None
 
 
 async def exchange_jwt(handle: Handle, places: AzureConfig, call: Call) -> Call:
     """Return the call with a Holdfast token in place of its JWT, if it has one. Raises as `Core.handle`."""
-    if not _JWT.fullmatch(call.token):
+    if not is_jwt(call.token):
         return call
     mount = f"auth/{places.jwt}"
     anonymous = msgspec.structs.replace(call, token="")

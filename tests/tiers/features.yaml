@@ -43,6 +43,7 @@ audit_devices:
 gateways:
   aws: integration/gateways/aws/test_aws_clients.py
   azure: integration/gateways/azure/test_azure_clients.py
+  azure managed identities and failovers: integration/gateways/azure/test_azure_continuity.py
   grpc: integration/client/test_python_doc_examples.py
   gRPC service configuration: integration/gateways/test_grpc_service_config.py
   http: integration/gateways/test_load_balancers.py

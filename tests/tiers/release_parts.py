@@ -36,6 +36,7 @@ PARTS = {
     "random-migrations": "make random-migrations",
     "compare-histories": "make compare-histories",
     "network-matrix": "make network-matrix ROWS=",
+    "azure-clients": "make test-azure-clients",
     "pods": "make test-pods",
     "systemd": "make test-systemd",
     "races": "make races",

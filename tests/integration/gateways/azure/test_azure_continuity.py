@@ -1,13 +1,15 @@
-"""A running Python application outlasts restores and failovers. tests/azure_clients has the other languages."""
+"""A running Python application outlasts a restore and outages. tests/azure_clients has further clients and cases."""
 
 import contextlib
 import sys
 from pathlib import Path
 
 import pytest
-from support.azure_applications import FAILOVERS, PROGRAMS, Deployment, check_continuity
+from support.azure_applications import PROGRAMS, Deployment, check_continuity
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.requires("namespaces", "ip")]
+
+FAILOVERS = [("dr", "outage"), ("performance", "outage")]
 
 
 def test_python_application_needs_no_restart(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """The Azure gateway without a network: vault selection, and requests that the SDKs cannot send."""
 
 import json
+import os
 from typing import Any
 from urllib.parse import quote
 
@@ -17,6 +18,7 @@ from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.azure.jwk import Jwk, private
 from holdfast.gateways.azure.keys import Use
 from holdfast.gateways.azure.requests import is_azure_path
+from holdfast.gateways.azure.token_renewal import choose_challenge
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.proto.errors import InvalidArgument, NotFound
 
@@ -70,6 +72,15 @@ async def test_missing_token_gets_authentication_challenge() -> None:
             'Bearer authorization="https://prod.vault.example.com/adfs", resource="https://vault.example.com"'
         )
         assert bool(claims) == bool(token), "only a request for claims makes a client replace its cached token"
+
+
+@pytest.mark.parametrize("language", ["java", "python"])
+@pytest.mark.parametrize("token", ["", "hfs.lost", "eyJh.eyJz.c2ln"])
+def test_only_java_client_with_a_lost_token_gets_a_new_resource(language: str, token: str) -> None:
+    host = resolve_host("prod.vault.example.com", AzureConfig())
+    headers = [(b"authorization", f"Bearer {token}".encode()), (b"user-agent", f"azsdk-{language}-keyvault".encode())]
+    first, second = (choose_challenge(host, headers, os.urandom) for _ in range(2))
+    assert (first != second) == ((language, token) == ("java", "hfs.lost"))
 
 
 @pytest.mark.parametrize(("exponent", "status"), [(0, 200), (3, 400)])
