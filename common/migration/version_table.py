@@ -143,6 +143,9 @@ LATER_READS = frozenset(
 LEGACY_MFA_REMOVED = (1, 11)
 """Until this release, an auth method's own `mfa_config` could require Duo. Later releases ignore the record."""
 
+WILDCARD_VALUES_REJECTED = (2, 0, 1)
+"""From this release, a value with "+" or "*" voids a templated policy rule, and a whole template of claims."""
+
 STRICTER_LOGINS = (
     StricterLogin(
         since=(1, 17),

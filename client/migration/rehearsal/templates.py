@@ -17,13 +17,15 @@ from typing import Any, NamedTuple
 from holdfast.client.migration.accepted import difference_id, make_id
 from holdfast.client.migration.replay.dry_run import Decision, Question, decide
 from holdfast.client.migration.snapshot.errors import DECODING_ERRORS
-from holdfast.client.migration.snapshot.layout import Namespace, rejects_slashes_in_templates
+from holdfast.client.migration.snapshot.layout import Namespace, read_version, rejects_slashes_in_templates
 from holdfast.client.migration.snapshot.records import Records
 from holdfast.client.migration.verification.capabilities import describe_lost_grant, read_attributes
 from holdfast.client.migration.verification.stored import read_identities
 from holdfast.client.sync import Client
 from holdfast.common.hcl import Body, HclError, Value, parse
 from holdfast.common.migration.findings import Finding, Severity
+from holdfast.common.migration.version_table import WILDCARD_VALUES_REJECTED
+from holdfast.common.migration.versions import OPENBAO
 from holdfast.proto.errors import InvalidArgument
 
 TEMPLATES = "templates"
@@ -47,16 +49,27 @@ class Entity(NamedTuple):
     name: str
     attributes: Mapping[str, str]
 
+    @property
+    def label(self) -> str:
+        """Names the entity in a finding."""
+        return f"{self.name} (identity/entity/id/{self.id})"
+
 
 def check_templates(client: Client, namespaces: Sequence[Namespace], counts: Counter[str]) -> Iterator[Finding]:
     """Yield the rules that would not apply to an entity as they do in Vault. This writes policies to the node."""
     is_strict = any(rejects_slashes_in_templates(namespace.records) for namespace in namespaces)
+    versions = [read_version(namespace.records) for namespace in namespaces if not namespace.path]
+    rejects_wildcards = any(v.product != OPENBAO and not v.predates(WILDCARD_VALUES_REJECTED) for v in versions)
     for namespace in namespaces:
+        if rejects_wildcards:
+            yield from _find_added_claims(namespace)
         rules = _read_rules(namespace.records)
         probes = {rule: f"rehearsal-probe-{make_id(repr(rule))}" for rule in rules}
         counts["templates"] += len(rules)
         cases, asked = itertools.tee(_find_cases(client, namespace, probes, counts))
         for (rule, entity, _), decision in zip(cases, decide(client, (case[2] for case in asked)), strict=True):
+            if rejects_wildcards and _has_wildcard_value(rule.pattern, entity):
+                continue
             if _differs(rule, decision) and not (is_strict and _grants_through_slash(rule, entity)):
                 yield from (_describe(namespace, policy, rule, entity, decision) for policy in rules[rule])
 
@@ -96,6 +109,34 @@ def _write_probe(client: Client, path: str, name: str, pattern: str, *, denies: 
         client.logical.write(path, {"name": name, "policy": text})
 
 
+def _has_wildcard_value(template: str, entity: Entity) -> bool:
+    """Return whether a template gets a "+" or "*" from an entity. A directive may name all metadata, or all groups."""
+    directives = set(_DIRECTIVE.findall(template))
+    for name, value in entity.attributes.items():
+        is_group = name == f"identity.groups.names.{value}.name"
+        names = {name, name.rpartition(".")[0], *(["identity.entity.groups.names"] if is_group else [])}
+        if names & directives and set(value or "") & set("+*"):
+            return True
+    return False
+
+
+def _find_added_claims(namespace: Namespace) -> Iterator[Finding]:
+    """Yield the roles and scopes whose claims Vault omits for an entity."""
+    templates = {
+        f"{namespace.path}identity/oidc/{kind}/{name}": str(mount.records.peek_field(folder + name, "template"))
+        for mount in namespace.find_mounts("mounts", "identity")
+        for kind, folder in (("role", "oidc_tokens/roles/"), ("scope", "oidc_provider/scope/"))
+        for name in mount.records.names(folder)
+    }
+    problem = 'Holdfast adds the template\'s claims, which Vault omits for an entity whose value has "+" or "*"'
+    fix = "Check that verifiers treat these values literally, or change them."
+    for entity in _read_entities(namespace) if templates else ():
+        for path, template in templates.items():
+            if _has_wildcard_value(template, entity):
+                id_ = make_id(TEMPLATES, path, problem)
+                yield Finding(Severity.DIFFERENT, TEMPLATES, path, problem, id_, fix, examples=(entity.label,))
+
+
 def _grants_through_slash(rule: Rule, entity: Entity) -> bool:
     return not rule.denies and any("/" in entity.attributes[name] for name in _DIRECTIVE.findall(rule.pattern))
 
@@ -118,8 +159,7 @@ def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, dec
         "If they use this policy, change their values for the template, or give them a rule without a template."
         f" Holdfast's reason: {decision.detail or 'the rule does not match'}."
     )
-    example = f"{entity.name} (identity/entity/id/{entity.id})"
-    return Finding(Severity.DIFFERENT, TEMPLATES, subject, problem, id_, fix, 1, (example,))
+    return Finding(Severity.DIFFERENT, TEMPLATES, subject, problem, id_, fix, 1, (entity.label,))
 
 
 def _read_rules(records: Records) -> dict[Rule, list[str]]:

@@ -70,6 +70,13 @@ def find_statuses(report: dict[str, Any], sent: Sent) -> set[str]:
     }
 
 
+def predicts_claims(report: dict[str, Any], sent: Sent, before: dict[str, Any], after: dict[str, Any]) -> bool:
+    """Return whether an identity token only gained a claim with a wildcard, as the rehearsal said of its role."""
+    role = sent.path.replace("/token/", "/role/")
+    is_reported = any({"templates", role} <= set(map(str, finding.values())) for finding in report["findings"])
+    return is_reported and after == before | {"claims": before.get("claims", {}) | {"team": "+"}}
+
+
 def compare(before: Results, after: Results) -> dict[Sent, str]:
     """Describe the results that differ."""
     return {
@@ -175,7 +182,9 @@ def migrate(vault: VersionedVault, installation: Installation, model: Model, fol
         Holdfast(running)("migrate activate -yes -accept-withheld")
         repeated = installation.run(cluster)
         for sent, difference in compare(recorded, repeated).items():
-            if find_statuses(report, sent).isdisjoint({"different", "not_covered"}):
+            if find_statuses(report, sent).isdisjoint({"different", "not_covered"}) and not predicts_claims(
+                report, sent, recorded[sent], repeated[sent]
+            ):
                 yield f"not predicted: {sent}: {difference}"
         model.api = cluster
         model.check()
