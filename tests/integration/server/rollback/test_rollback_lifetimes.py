@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -17,7 +18,7 @@ from support.command import Holdfast
 from support.rollbacks import SavedCluster
 from support.running import eventually, running_cluster
 from support.vault_snapshots import Api
-from support.vault_versions import ROLLBACK_TARGETS, VersionedVault, vault_of
+from support.vault_versions import ROLLBACK_TARGETS, VersionedVault, vault_of, vault_program
 
 from holdfast.common.migration.terms import Terms
 from holdfast.proto.errors import FailedPrecondition, Unavailable
@@ -217,3 +218,40 @@ def test_offline_preview_needs_no_address_or_token(returned: SimpleNamespace) ->
 def test_recovery_step_refuses_another_vault(returned: SimpleNamespace) -> None:
     with vault_of("1.21") as other, other.recovery_mode() as api:
         assert "use the original Vault" in find_refusal(returned.saved, api, returned.saved.file)
+
+
+@pytest.mark.exhaustive
+def test_raft_cluster_is_formed_again_after_recovery_mode(tmp_path: Path) -> None:
+    def join(node: VersionedVault) -> None:
+        node.stop()
+        shutil.rmtree(node.directory / "raft")
+        node.configure("raft")
+        node.launch(vault_program(node.version))
+        node.write("sys/storage/raft/join", leader_api_addr=vault.url)
+        for key in vault.keys[:2]:
+            node.write("sys/unseal", key=key)
+        eventually(lambda: node.request("GET", "sys/mounts", token=vault.token).ok, "the node has joined")
+
+    def count_voters() -> int:
+        return sum(node["voter"] for node in vault.read("sys/storage/raft/configuration")["config"]["servers"])
+
+    with vault_of("1.21") as vault, vault_of("1.21") as second:
+        join(second)
+        eventually(lambda: count_voters() == 2, "both nodes vote")
+        token = vault.write("auth/token/create", policies=["default"], ttl="1h")["auth"]
+        backup = vault.save_snapshot(tmp_path / "vault.snap")
+        vault.backdate_leases("auth/token/create", timedelta(hours=2))
+        vault.stop()
+        second.stop()
+        with running_cluster(1) as running, contextlib.closing(Api.of_cluster(running)) as cluster:
+            Holdfast(running)("migrate vault-snapshot", str(backup), stdin="\n".join(vault.keys))
+            cluster.write("sys/import/activate")
+            cluster.write("auth/token/renew", token=token["client_token"], increment="12h")
+            saved = SavedCluster.of(running, tmp_path / "final.hfsnap")
+        with vault.recovery_mode() as api:
+            saved.store_renewals(api, backup)
+        vault.restart()
+        assert count_voters() == 1
+        join(second)
+        assert not saved.run(vault).is_incomplete
+        assert second.read("auth/token/lookup-self", token=token["client_token"])["ttl"] > 11 * 3600
