@@ -51,7 +51,12 @@ MUTANTS = (
     Mutant(
         "revocation_misses_a_concurrent_lease",
         "a lease that is stored while its slot is listed does not expire under this leader",
-        Edit("core/leases/slot_reader.py", "SlotReader.applied", "self._changes += 1", "pass"),
+        Edit(
+            "core/leases/slot_reader.py",
+            "SlotReader.children",
+            "not page and not after and changes == self._changes",
+            "not page and not after",
+        ),
         ("tests/property/core/test_core_background_caches.py::test_slot_reader_hides_no_lease",),
     ),
 )
