@@ -115,3 +115,9 @@ separates_revocation_queues = _from(FeatureLevel.V0_6)
 
 indexes_deadlines = _from(FeatureLevel.V0_6)
 """Members update a KV mount's index of deadlines when they write a secret."""
+
+separates_certificate_versions = _from(FeatureLevel.V0_6)
+"""Members read the earlier versions of a managed certificate from their own records."""
+
+rotates_before_expiry = _from(FeatureLevel.V0_6)
+"""Members schedule a transit key's rotation by the expiry of its latest version."""

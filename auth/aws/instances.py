@@ -19,6 +19,7 @@ from holdfast.auth.aws.documents import Document
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Redacted, Response, StorageView
 from holdfast.core.plugin.names import PAGING, names_in
+from holdfast.core.plugin.periodic import Attempt, run_directly
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import NotFound
@@ -122,11 +123,11 @@ async def extend(view: StorageView, instance_id: str, now: datetime, max_ttl_s: 
     view.put(f"instances/{instance_id}", msgspec.msgpack.encode(extended))
 
 
-async def sweep(view: StorageView, after: str, ended_before: float) -> str:
+async def sweep(view: StorageView, after: str, ended_before: float, attempt: Attempt = run_directly) -> str:
     """Delete the entries of one page that expired before a Unix time. Returns the next cursor, or "" at the end."""
     names = await view.list("instances", after=after, limit=SWEPT_AT_ONCE)
     for name in names:
-        seen = await load_instance_entry(view, name)
+        seen = await attempt(f"identity-accesslist/{name}", load_instance_entry, view, name)
         if seen is not None and seen.expires_at < ended_before:
             view.delete(f"instances/{name}")
     return names[-1] if len(names) >= SWEPT_AT_ONCE else ""

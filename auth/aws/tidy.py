@@ -85,7 +85,7 @@ async def sweep(context: PeriodicContext, view: StorageView, after: str) -> str:
     config = await _ACCESS_LIST.find(view) or AccessListTidy(safety_buffer=0)
     if config.disable_periodic_tidy:
         return ""
-    return await instances.sweep(view, after, context.now.timestamp() - config.safety_buffer)
+    return await instances.sweep(view, after, context.now.timestamp() - config.safety_buffer, context.attempt)
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:

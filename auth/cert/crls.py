@@ -40,13 +40,13 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
-from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, isolated
+from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 LISTS_MAX = 100
 """The limit of CRLs per mount. Below feature level 3, concurrent writes can exceed it, so logins check all of them."""
@@ -147,37 +147,33 @@ async def fetch_next(
     """Refresh one CRL that is due, and return whether one was refreshed.
 
     The CRLs that are due are tried in order of their last successful fetch, most recent first, so that a CRL whose URL
-    stays unreachable does not block the others. If all of them fail, the last error is raised.
+    stays unreachable does not block the others.
 
     authorities: returns the roles' certificates, in PEM.
     """
-    now, due = int(context.now.timestamp()), list[tuple[str, CrlMetadata]]()
+    now = int(context.now.timestamp())
+
+    async def refresh(name: str, listed: CrlMetadata) -> bool:
+        with in_lane(listed.url):
+            crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
+        if not listed.serials_only:  # an imported CRL has no issuer or date to compare
+            existing = await _load_crl(view, name)
+            trusted = [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+            check_successor(crl, existing, trusted)
+        _put(view, name, crl, build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open))
+        return True
+
+    due = []
     async for name in scan(view, "crls"):
-        async with isolated(view):
-            listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
-            if listed is None or not listed.url:
-                continue
-            age_s, overdue = now - listed.fetched, 0 < listed.next_update <= now
-            if age_s >= FETCH_S or (overdue and age_s >= FETCH_S / 60):
-                due.append((name, listed))
-    problem: HoldfastError | None = None
+        listed = await context.attempt(f"crls/{name}", view.parsed, f"crls/{name}", _decode_crl_metadata)
+        if listed is None or not listed.url:
+            continue
+        is_overdue = 0 < listed.next_update <= now
+        if now - listed.fetched >= (FETCH_S / 60 if is_overdue else FETCH_S):
+            due.append((name, listed))
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
-        async with isolated(view):
-            try:
-                with in_lane(listed.url):
-                    crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
-                if not listed.serials_only:  # an imported CRL has no issuer or date to compare
-                    existing = await _load_crl(view, name)
-                    check_successor(
-                        crl, existing, [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
-                    )
-            except (Unavailable, InvalidArgument) as error:
-                problem = error
-                continue
-            _put(view, name, crl, build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open))
+        if await context.attempt(f"crls/{name}", refresh, name, listed):
             return True
-    if problem is not None:
-        raise problem
     return False
 
 

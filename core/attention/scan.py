@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
+from holdfast.core.attention import skipped_work
 from holdfast.core.leases import store
 from holdfast.core.mounts import table
 from holdfast.core.mounts.scope import Scope
@@ -103,12 +104,13 @@ class MountChecks:
         }
 
     def cluster_scans(self, txn: Transaction, now: datetime) -> Sequence[Scan]:
-        """Return the scans for the overdue revocations of all namespaces, and for what a restore has left."""
+        """Return the scans of all namespaces: overdue revocations, what a restore has left, and skipped work."""
         checks = [
             (store.LEASES_PREFIX, RecordCheck(index, partial(_inspect_lease, txn, index)))
             for index in ("irrevocable/", "revoke/")
         ]
         checks += [(RESTORE_PREFIX, check) for check in attention_checks(self.declarations, txn)]
+        checks.append((skipped_work.PREFIX, skipped_work.CHECK))
         return [Scan(check, AttentionContext(now), prefix, "", number) for number, (prefix, check) in enumerate(checks)]
 
     def scans(self, system: AttentionContext, scope: Scope, path: str, mount: table.Mount) -> Sequence[Scan]:

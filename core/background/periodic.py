@@ -5,7 +5,7 @@ its own mount.
 
 The mount table is a precondition, so nothing is committed for a disabled mount. A failure is logged with only the
 engine type and the error class, and is retried with exponential backoff. A mount whose `work_folders` are empty is not
-polled until something is written there.
+polled until something is written there. `item_failures` confines a failure to its item, and reports it.
 
 Run times are not stored: a new leader runs all tasks once. Rejected: storing the last run (a write per period and
 mount); an initialization hook (a mount creates what it needs on first use).
@@ -18,12 +18,13 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 import structlog
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.background.item_failures import WHOLE_STEP, ItemFailures, StepItems
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.sorted_folders import SortedFolders
 from holdfast.core.background.work_set import WorkSet
@@ -35,7 +36,7 @@ from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.hooks import PeriodicStep, hooks_by_type
 from holdfast.core.plugin.names import BATCH
-from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, PeriodicContext, deny_subrequest
+from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, Attempt, PeriodicContext, deny_subrequest
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation
@@ -132,6 +133,7 @@ class PeriodicWork:
         self._due = FairQueue[tuple[str, Tenant]](RUNNING_MAX)
         """The mounts that scans have found due, by UUID. A scan costs much more than most steps."""
         self._next_scan_s = 0.0
+        self._failures = ItemFailures(runtime.monotonic)
         self._running: dict[str, asyncio.Task[None]] = {}
         self._limit = Limit("periodic_work", RUNNING_MAX, self._running.__len__, self._due.__len__, self._due.consumers)
         self.limits = self._limit, self._workers.share
@@ -166,6 +168,8 @@ class PeriodicWork:
         txn = Transaction(self._consensus, self._barrier())
         if not await checked_job(txn, is_activated(txn), self._runtime.on_inconsistent):
             return False  # Vault or the original cluster may still be running the same rotations
+        await self._update_tasks()
+        await self._failures.publish(self._consensus, txn, self._locate)
         due = await self._next()
         if due is None:
             return False
@@ -173,6 +177,10 @@ class PeriodicWork:
         if step := self._step_function(due.mount):  # it may have been queued while this cluster was the primary
             await self._start(due, step, wait_s)
         return True
+
+    def _locate(self, uuid: str) -> str | None:
+        task = self._tasks.get(uuid)
+        return None if task is None else task.scope.path + task.path
 
     async def _start(self, task: _Task, step: PeriodicStep, wait_s: float | None) -> None:
         if not self._due.take(task.tenant):
@@ -208,6 +216,7 @@ class PeriodicWork:
     def _clear(self) -> None:
         self._tasks, self._tasks_of, self._schedules = {}, None, {}
         self._due.clear()
+        self._failures.clear()
         self._work.replace(())
 
     async def _next(self) -> _Task | None:
@@ -267,28 +276,43 @@ class PeriodicWork:
         mount = task.mount
         schedule = self._schedules.setdefault(mount.uuid, _Schedule(0))
         period_s = PERIOD_S_MIN
+        items = None
         try:
             period_s = max(PERIOD_S_MIN, float(self._working[mount.kind, mount.type].period_s()))
             pauses_s = [period_s]
-            more = await self._run_step(step, *task, wake_in=pauses_s.append)
+            items = StepItems(failures=self._failures, uuid=mount.uuid, engine=mount.type, period_s=period_s)
+            more = await self._run_step(step, *task, items=items, wake_in=pauses_s.append)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
+            if items is not None and items.was_interrupted:
+                schedule.due_s = self._runtime.monotonic()  # the other items need not wait
+                return
             schedule.failures += 1
             pause_s = period_s * min(BACK_OFF_MAX, 2 ** (schedule.failures - 1))
             # Omit the plug-in's message and traceback, which may contain secrets.
             log.warning("periodic_work_failed", engine=mount.type, error=type(error).__name__, again_s=pause_s)
             schedule.due_s = self._runtime.monotonic() + pause_s
+            problem = f"its periodic task raised {type(error).__name__}"
+            self._failures.add(mount.uuid, WHOLE_STEP, problem, pause_s=pause_s, period_s=period_s)
             return
+        self._failures.discard(mount.uuid, WHOLE_STEP)
         schedule.failures = 0
         schedule.due_s = self._runtime.monotonic() + (0 if more else min(pauses_s))
 
     async def _run_step(
-        self, step: PeriodicStep, scope: Scope, mount_path: str, mount: Mount, *, wake_in: Callable[[float], None]
+        self,
+        step: PeriodicStep,
+        scope: Scope,
+        mount_path: str,
+        mount: Mount,
+        *,
+        items: StepItems,
+        wake_in: Callable[[float], None],
     ) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = self._folders.transaction(self._barrier())
-        effects: list[tuple[str, str]] = []
+        effects = items.effects
 
         def extend_timeout(seconds: float) -> AbstractContextManager[None]:
             timeout.reschedule(asyncio.get_running_loop().time() + seconds + PERIODIC_CALL_S)
@@ -305,6 +329,7 @@ class PeriodicWork:
             subrequest_as=partial(self._run_subrequest, scope),
             extend_timeout=extend_timeout,
             wake_in=wake_in,
+            attempt=cast("Attempt", partial(items.attempt, txn)),
         )
         async with asyncio.timeout(PERIODIC_CALL_S) as timeout:
             work = step(context, txn.view(mount.records(scope)))

@@ -41,6 +41,7 @@ class Kind(enum.StrEnum):
     EXTERNAL_ACCOUNT = enum.auto()
     MOUNT = enum.auto()
     DEPENDENCY = enum.auto()
+    TASK = enum.auto()
 
 
 class Reason(enum.StrEnum):
@@ -53,6 +54,7 @@ class Reason(enum.StrEnum):
     UNCHECKED = enum.auto()
     RESTORED = enum.auto()
     FALLBACK = enum.auto()
+    SKIPPED = enum.auto()
     NEAR_LIMIT = enum.auto()
     NAME_CONFLICT = enum.auto()
 

@@ -6,13 +6,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar, TypeVarTuple
 
 from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.request import Operation
 from holdfast.proto.errors import PermissionDenied
+
+T = TypeVar("T")
+Arguments = TypeVarTuple("Arguments")
 
 PERIOD_S_MIN = 10.0
 """The minimum interval of an engine's periodic task, in seconds. A shorter one is raised to this."""
@@ -33,6 +36,25 @@ async def deny_subrequest(*_request: object) -> Mapping[str, Any]:
     raise PermissionDenied("permission denied: this task cannot call other mounts")
 
 
+class Attempt(Protocol):
+    """Runs one item of a periodic task, so that its failure delays no other."""
+
+    async def __call__(self, path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments) -> T | None:
+        """Return the result of `work(*args)`, or None if the item is skipped.
+
+        If `work` raises, its writes and audit events are discarded, `sys/attention` reports the item, and it is skipped
+        for a while. The task must offer a skipped item again.
+
+        path: names the item within the mount, by its API path if it has one.
+        """
+        ...
+
+
+async def run_directly(_path: str, work: Callable[[*Arguments], Awaitable[T]], /, *args: *Arguments) -> T | None:
+    """Implement `Attempt` for a request, which fails with its item."""
+    return await work(*args)
+
+
 @dataclass(frozen=True)
 class PeriodicContext:
     """The context of a periodic task.
@@ -47,6 +69,7 @@ class PeriodicContext:
     subrequest_as: like `HandlerContext.subrequest`, under the current policies of the given requester.
     extend_timeout: gives the calls in a `with` block this many seconds, in addition to the step's timeout.
     wake_in: asks for the next step after this many seconds, if that is sooner than the period.
+    attempt: runs the work on one object.
     """
 
     now: datetime
@@ -59,6 +82,7 @@ class PeriodicContext:
     subrequest_as: SubrequestAs = deny_subrequest
     extend_timeout: Callable[[float], AbstractContextManager[object]] = nullcontext
     wake_in: Callable[[float], None] = lambda _seconds: None
+    attempt: Attempt = run_directly
 
 
 class Periodic(Protocol):

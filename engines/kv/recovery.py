@@ -11,8 +11,8 @@ from datetime import timedelta
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.contract import Handler
+from holdfast.core.plugin.helpers.hour_index import due_entries
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import attributed
@@ -133,18 +133,19 @@ async def _may_purge(ctx: HandlerContext) -> bool:
 
 async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
     """Purge a batch of secrets whose recovery window has expired. Return whether more may remain."""
-    this_hour = int(context.now.timestamp()) // 3600
-    hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
-    remaining = PURGE_BATCH_SIZE
-    for hour in (hour for hour in hours if hour <= this_hour):
-        for name in await view.list(f"{PURGE}/{hour}", limit=remaining):
-            async with isolated(view):
-                path = (await view.get(f"{PURGE}/{hour}/{name}") or b"").decode()
-                secret = decode_secret(await view.get(f"meta/{path}")) if path else None
-                if secret is not None and secret.id == name and secret.gone(context.now):
-                    await remove(view, path, secret, context.now)
-                    context.audit(effects.PURGE, {"path": path})
-                    remaining -= 1
-        if remaining <= 0:
+
+    async def purge_secret(entry: str, secret_id: str) -> bool:
+        path = (await view.get(entry) or b"").decode()
+        secret = decode_secret(await view.get(f"meta/{path}")) if path else None
+        if secret is None or secret.id != secret_id or not secret.gone(context.now):
+            return False
+        await remove(view, path, secret, context.now)
+        context.audit(effects.PURGE, {"path": path})
+        return True
+
+    purged = 0
+    async for entry, secret_id in due_entries(view, PURGE, context.now):
+        purged += bool(await context.attempt(entry, purge_secret, entry, secret_id))
+        if purged == PURGE_BATCH_SIZE:
             return True
     return False

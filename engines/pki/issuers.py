@@ -24,6 +24,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.periodic import Attempt
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import effects, keys, records
@@ -286,13 +287,16 @@ async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(warnings=(warning,) if index.issuer == issuer_id and len(index.issuers) > 1 else ())
 
 
-async def remove_expired(view: StorageView, before: int) -> Sequence[str]:
+async def remove_expired(view: StorageView, before: int, attempt: Attempt) -> Sequence[str]:
     """Delete the issuers that expired before a Unix time, except the default, and return their ids. Keys remain."""
-    index, expired = await records.load_index(view), list[str]()
-    for issuer_id in index.issuers:
+
+    async def has_expired(issuer_id: str) -> bool:
         certificate = x509.load_der_x509_certificate((await _load(view, issuer_id)).certificate)
-        if issuer_id != index.issuer and certificate.not_valid_after_utc.timestamp() < before:
-            expired.append(issuer_id)
+        return certificate.not_valid_after_utc.timestamp() < before
+
+    index = await records.load_index(view)
+    others = [issuer_id for issuer_id in index.issuers if issuer_id != index.issuer]
+    expired = [issuer_id for issuer_id in others if await attempt(f"issuer/{issuer_id}", has_expired, issuer_id)]
     if expired:
         await _delete(view, index, expired)
     return expired

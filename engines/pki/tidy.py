@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
-from holdfast.core.plugin.bad_records import MissingRecord, isolated
+from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
@@ -194,11 +194,10 @@ async def _certificates(tidying: TidyOperation, context: PeriodicContext, view: 
     names = await view.list("certs", after=tidying.after, limit=PAGE)
     removed = 0
     for name in names:
-        async with isolated(view):
-            record = await records.find(view, f"certs/{name}", Certificate)
-            if record is not None and record.expires < before:
-                view.delete(f"certs/{name}")
-                removed += 1
+        record = await context.attempt(f"certs/{name}", records.find, view, f"certs/{name}", Certificate)
+        if record is not None and record.expires < before:
+            view.delete(f"certs/{name}")
+            removed += 1
     after = names[-1] if len(names) >= PAGE else ""
     return msgspec.structs.replace(tidying, removed=tidying.removed + removed, after=after)
 
@@ -208,6 +207,11 @@ async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: S
     (path,) = await walk(view, "taken", after=tidying.after, limit=1) or ("",)
     if not path:
         return msgspec.structs.replace(tidying, after="")
+    unlisted = await context.attempt(f"taken/{path}", _unlist_expired, view, path, before) or 0
+    return msgspec.structs.replace(tidying, unlisted=tidying.unlisted + unlisted, after=path)
+
+
+async def _unlist_expired(view: StorageView, path: str, before: int) -> int:
     page = await records.find(view, f"taken/{path}", RevocationPage) or RevocationPage()
     remaining = tuple(entry for entry in page.taken if entry[2] >= before)
     if len(remaining) < len(page.taken):
@@ -217,12 +221,13 @@ async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: S
             raise MissingRecord("the summary of a CA's revocations is missing")
         changed = msgspec.structs.replace(summary, count=summary.count + 1)  # invalidates cached CRLs
         records.save(view, f"revoked/{path.partition('/')[0]}", changed)
-    unlisted = tidying.unlisted + len(page.taken) - len(remaining)
-    return msgspec.structs.replace(tidying, unlisted=unlisted, after=path)
+    return len(page.taken) - len(remaining)
 
 
-async def _accounts(tidying: TidyOperation, _context: PeriodicContext, view: StorageView) -> TidyOperation:
-    after, examined, removed = await accounts.tidy(view, tidying.after, tidying.started, tidying.account_safety_s)
+async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
+    after, examined, removed = await accounts.tidy(
+        view, tidying.after, tidying.started, tidying.account_safety_s, context.attempt
+    )
     return msgspec.structs.replace(
         tidying,
         after=after,
@@ -233,7 +238,7 @@ async def _accounts(tidying: TidyOperation, _context: PeriodicContext, view: Sto
 
 async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
     before = int(context.now.timestamp()) - tidying.requested.issuer_safety_buffer
-    for issuer_id in await issuers.remove_expired(view, before):
+    for issuer_id in await issuers.remove_expired(view, before, context.attempt):
         context.audit(effects.DELETE_ISSUER, {"issuer": issuer_id})
     return tidying
 

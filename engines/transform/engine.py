@@ -20,12 +20,11 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, due_at, first_due
-from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.names import all_names, scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
 from holdfast.core.plugin.records import Record, find, save
@@ -225,13 +224,24 @@ class TransformEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete a batch of tokens that have expired or whose transformation was deleted."""
-        for name in await view.list("gone", limit=_PAGE):
-            async with isolated(view):
-                remaining = await view.list(f"token/{name}", limit=_PAGE)
-                for mark in remaining:
-                    await tokens.remove(view, name, mark)
-                if not remaining:
-                    view.delete(f"gone/{name}")
+
+        async def remove(name: str, mark: str) -> bool:
+            await tokens.remove(view, name, mark)
+            return True
+
+        async def try_removing(name: str, mark: str) -> bool:
+            return bool(await context.attempt(f"token/{name}/{mark[:8]}", remove, name, mark))
+
+        async for name in scan(view, "gone"):
+            if not await view.list(f"token/{name}", limit=1):
+                view.delete(f"gone/{name}")
+                return True
+            removed = 0
+            async for mark in scan(view, f"token/{name}"):
+                removed += await try_removing(name, mark)
+                if removed == _PAGE:
+                    break
+            if removed:
                 return True
         due = await first_due(view, context.now.timestamp())
         if due is None:
@@ -240,9 +250,7 @@ class TransformEngine:
         expired, name = path.rpartition("/")[0], token.rpartition("/")[0]
         for mark in await view.list(expired, limit=_PAGE):
             view.delete(f"{expired}/{mark}")
-            async with isolated(view) as item:
-                await tokens.remove(view, name, mark)
-            if item.is_skipped:
+            if not await try_removing(name, mark):
                 view.put(due_at(context.now.timestamp() + AGAIN_S, "token", f"{name}/{mark}"), b"1")
         return True
 

@@ -12,9 +12,10 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.bad_records import isolated, undecodable
+from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
+from holdfast.core.plugin.helpers.hour_index import due_entries, entry_at
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -160,22 +161,24 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
     """Purge keys whose recovery window has ended. Return whether more may be due."""
-    hours = sorted(int(hour.rstrip("/")) for hour in await view.list(PURGE, limit=10_000))
-    for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
-        overdue = {}
-        for name in await view.list(f"{PURGE}/{hour}", limit=PURGES_PER_RUN):
-            async with isolated(view):
-                if (record := await _find(view, name)) is not None and record.purged <= context.now:
-                    overdue[name] = record
-        for name, deleted in overdue.items():
-            if await view.get(f"{store.KEYS}/{name}") is not None:
-                await _postpone_purge(view, name, deleted, context.now)
-                continue
-            _remove(view, name, deleted)
-            context.audit(effects.DELETE, {"name": name})
-        if overdue:
+
+    async def purge_key(name: str) -> bool:
+        deleted = await _find(view, name)
+        if deleted is None or deleted.purged > context.now:
+            return False
+        if await view.get(f"{store.KEYS}/{name}") is not None:
+            await _postpone_purge(view, name, deleted, context.now)
             return True
-    return False
+        _remove(view, name, deleted)
+        context.audit(effects.DELETE, {"name": name})
+        return True
+
+    handled = 0
+    async for _, name in due_entries(view, PURGE, context.now):
+        handled += bool(await context.attempt(f"{store.DELETED}/{name}", purge_key, name))
+        if handled == PURGES_PER_RUN:
+            break
+    return handled > 0
 
 
 async def _postpone_purge(view: StorageView, name: str, deleted: DeletedKey, now: datetime) -> None:
@@ -201,7 +204,7 @@ def _delete_records(view: StorageView, name: str, deleted: DeletedKey) -> None:
 
 
 def _purge_index_path(name: str, deleted: DeletedKey) -> str:
-    return f"{PURGE}/{store.hour_of(deleted.purged)}/{name}"
+    return entry_at(PURGE, deleted.purged, name)
 
 
 async def _describe_deleted(view: StorageView, name: str, deleted: DeletedKey) -> dict[str, Any]:

@@ -4,6 +4,7 @@ keys/<name>              the key's metadata (`keyring.Key`)
 material/<id>/<version>  the secrets of a version (`keyring.Material`)
 deleted/<name>           a soft-deleted key (`soft_delete.py`)
 due/<hour>/<name>        an index of automatic rotations, by hours since the Unix epoch
+due-backfill             the progress of checking that index once (`key_rotation.py`)
 hsm-leftover/…           HSM objects to destroy (`core/plugin/helpers/crypto/hsm.py`)
 config/no-upsert         present if an encrypt request must not create a missing key
 config/cache             the value of Vault's cache-config (`CacheConfig`)
@@ -16,7 +17,6 @@ never uses the previous key's material.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import datetime
 
 import msgspec
 
@@ -24,6 +24,7 @@ from holdfast.core.plugin import MALFORMED, StorageView, records
 from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
+from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.needs import HsmKey
@@ -206,19 +207,14 @@ def save_cache_size(view: StorageView, size: int) -> None:
     records.save(view, _CACHE, CacheConfig(size=size))
 
 
-def hour_of(moment: datetime) -> int:
-    """Return the number of whole hours since the Unix epoch."""
-    return int(moment.timestamp()) // 3600
-
-
 def _schedule(view: StorageView, name: str, before: Key | None, after: Key | None) -> None:
-    old_hour, new_hour = (key and key.rotates_at and hour_of(key.rotates_at) for key in (before, after))
-    if old_hour == new_hour:
+    old, new = (entry_at(DUE, key.rotates_at, name) if key and key.rotates_at else "" for key in (before, after))
+    if old == new:
         return
-    if old_hour:
-        view.delete(f"{DUE}/{old_hour}/{name}")
-    if new_hour:
-        view.put(f"{DUE}/{new_hour}/{name}", b"")
+    if old:
+        view.delete(old)
+    if new:
+        view.put(new, b"")
 
 
 def _versions(key: Key | None) -> set[int]:

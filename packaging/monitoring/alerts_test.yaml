@@ -185,6 +185,14 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="HoldfastCredentialsExpiring"}', value: 1}]}
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastRevocationsFailing"}', value: 1}]}
 
+  - name: a periodic task skips an item
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_attention_items{job="h", kind="task", reason="skipped"}', values: "0x9 1x30"}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastPeriodicWorkSkipped"}', value: 1}]}
+
   - name: a secret nears its version limit
     interval: 1m
     input_series:

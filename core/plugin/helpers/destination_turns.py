@@ -10,10 +10,11 @@ from typing import NamedTuple
 from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.slow_steps import NEVER
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.helpers.due_index import DUE, Step, do_due, due_slots, first_due
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.storage.inconsistency import isolated
+from holdfast.proto.errors import Fatal
 from holdfast.storage.view import View, transaction_of
 
 LOOKAHEAD_MAX = 500
@@ -64,9 +65,12 @@ async def _find_better(view: StorageView, find: FindDestination, now: float, bes
 
 
 async def _describe(view: StorageView, find: FindDestination, path: str, folder: str, name: str) -> _Candidate:
-    destination = ""
-    async with isolated(view):  # a damaged record is rescheduled by its own step
+    try:
         destination = await find(view, folder, name)
+    except Exception as error:  # the record's own step fails too, and reports it
+        if isinstance(error, Fatal) and not isinstance(error, BadRecord):
+            raise
+        destination = ""
     slow_s = resources().slow_steps.latest_s(current_caller().mount_uuid, destination)
     return _Candidate(path, folder, name, destination, slow_s)
 

@@ -14,9 +14,6 @@ from holdfast.core.plugin.names import sorted_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import Fatal, HoldfastError
-from holdfast.storage.inconsistency import (
-    isolated,
-)
 
 DUE, SLOT_S = "due", 10
 
@@ -88,10 +85,13 @@ async def do_due(
     context: PeriodicContext, view: StorageView, pieces: Mapping[str, Step], path: str, folder: str, name: str
 ) -> None:
     """Process a record, and remove its index entry at `path`."""
-    view.delete(path)
-    async with isolated(view) as item:
+
+    async def process() -> bool:
         await pieces[folder](context, view, name)
-    if item.is_skipped:
+        return True
+
+    view.delete(path)
+    if not await context.attempt(f"{folder}/{name}", process):
         view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), b"")
 
 

@@ -10,6 +10,7 @@ import msgspec
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.periodic import Attempt
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import jws, store
@@ -63,7 +64,7 @@ def record_account_use(request: AcmeRequest) -> None:
         records.save(request.view, f"acme/accounts/{request.account_id}", account)
 
 
-async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[str, int, int]:
+async def tidy(view: StorageView, after: str, now: int, safety_s: int, attempt: Attempt) -> tuple[str, int, int]:
     """Examine one page of accounts, and delete those that have been unused for max_ttl plus `safety_s`.
 
     A revoked account is retained, so that its key cannot register again.
@@ -72,7 +73,7 @@ async def tidy(view: StorageView, after: str, now: int, safety_s: int) -> tuple[
     names, removed = await view.list("acme/accounts", after=after, limit=_PAGE), 0
     before = now - safety_s - (await store.config(view)).max_ttl
     for name in names:
-        account = await records.find(view, f"acme/accounts/{name}", Account)
+        account = await attempt(f"acme/accounts/{name}", records.find, view, f"acme/accounts/{name}", Account)
         if account is not None and not account.used:
             records.save(view, f"acme/accounts/{name}", msgspec.structs.replace(account, used=now))
         elif account is not None and account.used < before and account.status != store.REVOKED:

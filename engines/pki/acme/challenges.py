@@ -13,7 +13,8 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import SideEffect, StorageView
-from holdfast.core.plugin.bad_records import MissingRecord, isolated
+from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, SideEffectContext
 from holdfast.core.plugin.times import rfc3339
@@ -162,25 +163,30 @@ def _time(unix_s: int) -> str:
 
 async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
     """Validate one abandoned challenge, or delete a page of expired records. Return whether work may remain."""
+    async for name in scan(view, "acme/checks"):
+        if await context.attempt(f"acme/checks/{name}", _validate_abandoned, view, name, context.now.timestamp()):
+            return True
+    return await _delete_expired(context, view)
+
+
+async def _validate_abandoned(view: StorageView, name: str, now_s: float) -> bool:
+    authorization = await records.find(view, store.storage_path("authz", name), Authorization)
+    if authorization is None or authorization.status != store.PROCESSING:
+        view.delete(f"acme/checks/{name}")
+        return True
+    if authorization.since >= now_s - ABANDONED_AFTER_S:
+        return False
+    account = await account_of(view, authorization.account)
+    if account is None:
+        raise MissingRecord("the account of an ACME authorization is missing")
+    challenge = _challenge(authorization, account.key, await store.config(view))
+    await _record_result(view, name, await _validate_with_retries(challenge, SIDE_EFFECT_S / 3))
+    return True
+
+
+async def _delete_expired(context: PeriodicContext, view: StorageView) -> bool:
+    """Delete a page of expired nonces, orders or authorizations. Return whether any were deleted."""
     now_s = context.now.timestamp()
-    for name in await view.list("acme/checks", limit=_PAGE):
-        async with isolated(view):
-            authorization = await records.find(view, store.storage_path("authz", name), Authorization)
-            if authorization is None or authorization.status != store.PROCESSING:
-                view.delete(f"acme/checks/{name}")
-                return True
-            if authorization.since < now_s - ABANDONED_AFTER_S:
-                account = await account_of(view, authorization.account)
-                if account is None:
-                    raise MissingRecord("the account of an ACME authorization is missing")
-                challenge = _challenge(authorization, account.key, await store.config(view))
-                await _record_result(view, name, await _validate_with_retries(challenge, SIDE_EFFECT_S / 3))
-                return True
-    return await _delete_expired(view, now_s)
-
-
-async def _delete_expired(view: StorageView, now_s: float) -> bool:
-    """Delete a page of expired nonces, orders or authorizations. Return whether any were found."""
     for slot in await view.list("acme/used"):
         if nonces.is_slot_expired(slot.removesuffix("/"), now_s):
             for nonce in await view.list(f"acme/used/{slot.removesuffix('/')}", limit=_PAGE):
@@ -190,10 +196,19 @@ async def _delete_expired(view: StorageView, now_s: float) -> bool:
         for day in (name.removesuffix("/") for name in await view.list(f"acme/{folder}")):
             if int(day) >= now_s // store.DAY_S - _RETENTION_DAYS:
                 continue
-            for name in await view.list(f"acme/{folder}/{day}", limit=_PAGE):
-                path = f"acme/{folder}/{day}/{name}"
-                if folder == "orders" and (order := await records.find(view, path, Order)) is not None:
-                    view.delete(f"acme/of/{order.account}/{day}-{name}")
-                view.delete(path)
-            return True
+            deleted = 0
+            async for name in scan(view, f"acme/{folder}/{day}"):
+                deleted += bool(await context.attempt(f"acme/{folder}/{day}/{name}", _delete, view, folder, day, name))
+                if deleted == _PAGE:
+                    break
+            if deleted:
+                return True
     return False
+
+
+async def _delete(view: StorageView, folder: str, day: str, name: str) -> bool:
+    path = f"acme/{folder}/{day}/{name}"
+    if folder == "orders" and (order := await records.find(view, path, Order)) is not None:
+        view.delete(f"acme/of/{order.account}/{day}-{name}")
+    view.delete(path)
+    return True

@@ -133,6 +133,9 @@ class KeyRotation(Generic[C]):
 
     async def delete_retired(self, context: PeriodicContext, view: StorageView) -> None:
         """Delete the previous key if that is due, unless an operator has since written other credentials."""
+        await context.attempt(_PATH, self._delete_retired, context, view)
+
+    async def _delete_retired(self, context: PeriodicContext, view: StorageView) -> None:
         retired = await find(view, _PATH, _Retired)
         if retired is None or context.now.timestamp() < retired.due:
             return

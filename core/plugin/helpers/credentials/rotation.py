@@ -31,7 +31,6 @@ from holdfast.core.plugin.side_effects import (
 )
 from holdfast.core.request import Response, SideEffect
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError
-from holdfast.storage.inconsistency import isolated
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
 """The initial and the maximum backoff after a failed rotation, in seconds."""
@@ -174,18 +173,22 @@ class Rotation(Generic[R, S]):
         Clients read again when `ttl` ends, and wait for the new password for less than a slot and a period.
         """
         now = context.now.timestamp()
-        found = False
-        for name in await list_upcoming(view, now, self.folder, EXPEDITED_MAX):
-            async with isolated(view):  # a damaged record is rescheduled by its own step
-                role = await find(view, f"{self.folder}/{name}", self.kind)
-                if role is None or role.next_password or role.tries:
-                    continue
-                if role.due > now:
-                    context.wake_in(role.due - now)
-                elif role.due > now // SLOT_S * SLOT_S:  # otherwise its slot has passed, and the entry is a retry
-                    self._store(view, name, role, msgspec.structs.replace(role, due=now - SLOT_S))
-                    found = True
-        return found
+
+        async def expedite_role(name: str) -> bool:
+            role = await find(view, f"{self.folder}/{name}", self.kind)
+            if role is None or role.next_password or role.tries:
+                return False
+            if role.due > now:
+                context.wake_in(role.due - now)
+            elif role.due > now // SLOT_S * SLOT_S:  # otherwise its slot has passed, and the entry is a retry
+                self._store(view, name, role, msgspec.structs.replace(role, due=now - SLOT_S))
+                return True
+            return False
+
+        names = await list_upcoming(view, now, self.folder, EXPEDITED_MAX)
+        # Not under the role's own path, where a success would clear the failure of its rotation.
+        expedited = [await context.attempt(f"upcoming/{self.folder}/{name}", expedite_role, name) for name in names]
+        return any(expedited)
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Run the next due step of an account's password rotation: store a new password, or set it externally.

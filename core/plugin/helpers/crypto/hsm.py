@@ -16,8 +16,9 @@ import structlog
 from cryptography.hazmat.primitives import serialization
 
 from holdfast.core.plugin.context import StorageView
+from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.proto.errors import Fatal, HoldfastError, Unavailable, Unimplemented
+from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented
 
 LEFTOVER = "hsm-leftover"
 
@@ -123,18 +124,21 @@ async def generate_hsm_key(hsm: Hsm, label: str, object_id: bytes, key_type: str
 
 async def destroy_leftover(hsm: Hsm, context: PeriodicContext, view: StorageView) -> bool:
     """Destroy one HSM object that is marked for destruction and due. Return whether there may be more."""
-    for leftover in await view.list(LEFTOVER):
+
+    async def destroy(leftover: str) -> bool:
         since = await view.get(f"{LEFTOVER}/{leftover}")
         if since is None or int(since) > context.now.timestamp():
-            continue
+            return False
         label, _, object_id = leftover.partition(":")
         try:
             await hsm.destroy(label, bytes.fromhex(object_id))
         except HoldfastError as error:
-            if isinstance(error, Fatal):
-                raise
             log.warning("hsm_keys_not_destroyed", problem=error.reason)
-            return False
+            raise
         view.delete(f"{LEFTOVER}/{leftover}")
         return True
+
+    async for leftover in scan(view, LEFTOVER):
+        if await context.attempt(f"{LEFTOVER}/{leftover}", destroy, leftover):
+            return True
     return False

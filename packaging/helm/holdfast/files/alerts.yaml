@@ -312,6 +312,13 @@ groups:
         annotations:
           summary: "A secret or key nears its version limit, or two keys have one name. Run holdfast operator attention."
           runbook: docs/reference/azure-guarantees.md
+      - alert: HoldfastPeriodicWorkSkipped
+        expr: max by (job) (holdfast_attention_items{reason="skipped"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A renewal, rotation, purge or tidy keeps failing. Run holdfast operator attention."
+          runbook: docs/operations/attention.md#skipped-work
       - alert: HoldfastRestoreNotRepaired
         expr: max by (job) (holdfast_attention_items{reason="restored"}) > 0
         for: 15m
