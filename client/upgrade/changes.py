@@ -36,6 +36,8 @@ CHANGES: Mapping[str, Sequence[Change]] = {
     "0.5.0": (
         Change("credentials of other namespaces", _CLIENTS),
         Change("Helm upgrades", _DEPLOYMENT),
+        Change("managed certificate lifecycles", _CLIENTS),
+        Change("key rotation before expiry", _CLIENTS),
         Change("clients of two sites", _CLIENTS),
         Change("initialization with a seal", _CLIENTS),
         Change("preflight and rollback", _CLIENTS),

@@ -20,14 +20,14 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.bad_records import isolated
 from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import NotNull
-from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm, destroy_leftover
+from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
+from holdfast.core.plugin.hooks import PeriodicStep
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
@@ -46,7 +46,7 @@ from holdfast.engines.pki.attention import CHECKS
 from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.effects import EFFECTS
 from holdfast.engines.pki.issue_sign import ROLES
-from holdfast.engines.pki.managed import renewal
+from holdfast.engines.pki.managed import renewal, upkeep
 from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER, MANAGED_CERTIFICATES
@@ -182,15 +182,16 @@ class PkiEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""
-        for step in (
-            challenges.run_acme_step,
-            partial(renewal.run_renewal_step, self._hsm, self._planned),
-            tidying.run_tidy_step,
-            partial(destroy_leftover, self._hsm),
-        ):
-            async with isolated(view):
-                if await step(context, view):
-                    return True
+        steps: dict[str, PeriodicStep] = {
+            "acme": challenges.run_acme_step,
+            "managed/certificates": partial(renewal.run_renewal_step, self._hsm, self._planned),
+            "managed": upkeep.run_upkeep_step,
+            "tidy": tidying.run_tidy_step,
+            LEFTOVER: partial(destroy_leftover, self._hsm),
+        }
+        for path, step in steps.items():
+            if await context.attempt(path, step, context, view):
+                return True
         return False
 
 

@@ -280,7 +280,7 @@ def csr_sans(request: x509.CertificateSigningRequest) -> SubjectAltNames:
     if any(not isinstance(san, (*_SAN_TYPES, x509.OtherName)) for san in sans):
         raise InvalidArgument("csr contains an unsupported type of subject alternative name", field="csr")
     others = [
-        (san.type_id.dotted_string, _decode_utf8_string(san.value)) for san in sans if isinstance(san, x509.OtherName)
+        (san.type_id.dotted_string, decode_utf8_string(san.value)) for san in sans if isinstance(san, x509.OtherName)
     ]
     by_kind = {kind: tuple(str(san) for san in sans.get_values_for_type(kind)) for kind in _SAN_TYPES}
     dns, emails, ips, uris = by_kind.values()
@@ -290,7 +290,7 @@ def csr_sans(request: x509.CertificateSigningRequest) -> SubjectAltNames:
 _SAN_TYPES = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier)
 
 
-def _decode_utf8_string(value: bytes) -> str:
+def decode_utf8_string(value: bytes) -> str:
     """Decode a DER UTF8String. Raise InvalidArgument for any other value."""
     size = value[1] & 0x7F if len(value) > 1 and value[1] & 0x80 else 0
     text = value[2 + size :]

@@ -1,17 +1,20 @@
-"""Key rotation: on request, and automatically when a key's `auto_rotate_period` has passed."""
+"""Key rotation: on request, and automatically at `Key.rotates_at`."""
 
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from datetime import timedelta
 
 import structlog
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject
-from holdfast.core.plugin.bad_records import isolated
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, Subject
+from holdfast.core.plugin.helpers import compatibility
+from holdfast.core.plugin.helpers.backfill import backfill
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
 from holdfast.core.plugin.helpers.due_index import read_error
-from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, entry_at
+from holdfast.core.plugin.helpers.rotation_periods import NOTIFY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import hsm, store
 from holdfast.engines.transit.effects import ROTATE
@@ -40,44 +43,59 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
 
     HSM operations run last, because the HSM may be unavailable. When no key is due, leftover HSM objects are destroyed.
     """
-    this_hour = store.hour_of(context.now)
-    due = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
-    rotated, in_hsm = 0, list[tuple[str, Key]]()
-    for hour in (hour for hour in due if hour <= this_hour):
-        async for name in scan(view, f"{store.DUE}/{hour}"):
-            async with isolated(view):
-                key = await store.find(view, name)
-                if key is None or key.rotates_at is None or key.rotates_at > context.now:
-                    continue
-                if key.in_hsm:
-                    in_hsm.append((name, key))
-                    continue
-                if rotated == ROTATIONS:
-                    return True
-                try:
-                    await rotate(context, view, name, key)
-                except FailedPrecondition as error:  # the key has reached its version limit
-                    log.warning("transit_key_not_rotated", problem=error.reason)
-                    await _record_error(view, name, key, error.message)
-                    continue
-                context.audit(ROTATE, {"name": name})
-                rotated += 1
-    if rotated:
-        return True
-    for name, key in in_hsm:
+    in_hsm: list[tuple[str, Key]] = []
+    hsm_errors: dict[str, str] = {}
+
+    async def handle(entry: str, name: str) -> bool:
+        key = await store.find(view, name)
+        due = None if key is None else key.rotates_at
+        if correct_entry(view, entry, due):
+            return True
+        if key is None or due is None or due > context.now:
+            return False
+        if key.in_hsm:
+            in_hsm.append((name, key))
+            return False
         try:
-            await hsm.rotate(module, planned, context, view, name, key)
-        except FailedPrecondition as error:
-            await _record_error(view, name, key, error.message)
-            continue
-        except (Unavailable, Unimplemented) as error:
-            log.warning("hsm_key_not_rotated", problem=error.reason)
+            await rotate(context, view, name, key)
+        except FailedPrecondition as error:  # the key has reached its version limit
+            log.warning("transit_key_not_rotated", problem=error.reason)
             await _record_error(view, name, key, error.message)
             return False
+        context.audit(ROTATE, {"name": name})
+        return True
+
+    async def rotate_in_hsm(name: str, key: Key) -> bool:
+        try:
+            await hsm.rotate(module, planned, context, view, name, key)
+        except (FailedPrecondition, Unavailable, Unimplemented) as error:
+            log.warning("hsm_key_not_rotated", problem=error.reason)
+            hsm_errors[name] = error.message
+            raise
         if (current := await store.find(view, name)) is not None and current.latest != key.latest:
             context.audit(ROTATE, {"name": name})
         return True
-    return await destroy_leftover(module, context, view)
+
+    handled = 0
+    async for entry, name in due_entries(view, store.DUE, context.now):
+        handled += bool(await context.attempt(f"keys/{name}", handle, entry, name))
+        if handled == ROTATIONS:
+            break
+    if handled:
+        return True
+    for name, key in in_hsm:
+        if await context.attempt(f"keys/{name}", rotate_in_hsm, name, key):
+            return True
+        if name in hsm_errors:
+            await _record_error(view, name, key, hsm_errors[name])
+    return await destroy_leftover(module, context, view) or await _review_schedules(view)
+
+
+async def _review_schedules(view: StorageView) -> bool:
+    """Have each key's entry corrected once, because an earlier release may have scheduled it after its expiry."""
+    if not compatibility.rotates_before_expiry(await view.feature_level()) or not await view.list(store.DUE, limit=1):
+        return False
+    return await backfill(view, store.KEYS, "due-backfill", lambda name: view.put(f"{store.DUE}/0/{name}", b""))
 
 
 async def _record_error(view: StorageView, name: str, key: Key, error: str) -> None:
@@ -88,11 +106,11 @@ async def _record_error(view: StorageView, name: str, key: Key, error: str) -> N
 
 def _index_entry(name: str, key: Key) -> str:
     assert key.rotates_at is not None
-    return f"{store.DUE}/{store.hour_of(key.rotates_at)}/{name}"
+    return entry_at(store.DUE, key.rotates_at, name)
 
 
 async def inspect_key(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
-    """Report an overdue rotation, and the expiry of a latest version that no rotation will replace in time."""
+    """Report an overdue rotation, and an expiry that no rotation will precede or whose notice is due."""
     if (key := await store.find(view, name)) is None:
         return
     subject = Subject.listed(Kind.KEY, f"keys/{name}")
@@ -101,7 +119,9 @@ async def inspect_key(context: AttentionContext, view: StorageView, name: str) -
         items += context.check_rotation(subject, key.rotates_at, await read_error(view, _index_entry(name, key)))
     attributes = key.versions[key.latest].attributes
     expires = attributes.expires if attributes is not None and attributes.enabled else None
-    if expires is not None and (items or key.rotates_at is None or key.rotates_at >= expires):
+    if expires is not None and timedelta() < expires - context.now <= key.lead_time(NOTIFY):
+        items.append(Item(subject, Reason.EXPIRING, expires, detail="its rotation policy asks for this notice"))
+    elif expires is not None and (items or key.rotates_at is None or key.rotates_at >= expires):
         items += context.check_expiry(subject, expires)
     for item in items:
         yield item

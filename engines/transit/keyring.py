@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
+from holdfast.core.plugin.helpers.rotation_periods import BEFORE_EXPIRY, days_of
 from holdfast.engines.transit.key_types import TYPES, KeyType
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -71,7 +72,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     key_size: the size in bytes, for type hmac.
     auto_rotate_s: the automatic rotation period; 0 disables automatic rotation.
     version_ttl_s: the TTL of new versions; 0 if they do not expire.
-    rotation_policy: how an Azure client expressed those two. It is only displayed, so older releases may drop it.
+    rotation_policy: how an Azure client expressed those two, and when it wants a notice (`rotation_periods`).
     from_vault_api: marks a key from Vault's API, so that `obeys_deletion_allowed` stays true even after all its
         versions have been given attributes.
     """
@@ -123,7 +124,20 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         """The time of the next automatic rotation, or None."""
         if not self.auto_rotate_s or (self.imported and not self.allow_rotation):
             return None
-        return self.versions[self.latest].created + timedelta(seconds=self.auto_rotate_s)
+        latest = self.versions[self.latest]
+        expires = None if latest.attributes is None else latest.attributes.expires
+        lead = self.lead_time(BEFORE_EXPIRY)
+        # With any other lead time, the next version could be due as soon as it is created.
+        if expires is not None and lead and lead.total_seconds() == self.version_ttl_s - self.auto_rotate_s:
+            return latest.created + max(expires - latest.created - lead, timedelta())
+        return latest.created + timedelta(seconds=self.auto_rotate_s)
+
+    def lead_time(self, name: str) -> timedelta:
+        """Return a period of `rotation_policy`, or zero if it is absent or malformed."""
+        try:
+            return timedelta(days=days_of(self.rotation_policy.get(name, ""), name))
+        except InvalidArgument:
+            return timedelta()
 
     def with_version(self, version: Version, *, imported: bool = False) -> Key:
         """Return a copy with a generated or imported version added as the latest."""

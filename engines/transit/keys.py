@@ -72,7 +72,8 @@ CONFIG = {
     "auto_rotate_period": Duration(AUTO_ROTATE.help),
     "version_ttl": Duration("The time after which new versions expire. 0 means never."),
     "rotation_policy": Metadata(
-        "With auto_rotate_period and version_ttl: the periods as Azure clients see them. It has no effect.",
+        "With auto_rotate_period and version_ttl: the periods as Azure clients see them. timeBeforeExpiry"
+        " counts from the latest version's expiry, and notifyBeforeExpiry reports it in sys/attention.",
         count_max=3,
         bytes_max=256,
     ),

@@ -17,6 +17,7 @@ from holdfast.gateways.azure.vault import AzureResponse, Vault, is_last, list_or
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 LATEST = "latest"
+_TIMES = {"nbf": "not_before", "exp": "not_after", "created": "created_time", "updated": "updated_time"}
 
 
 class Attributes(msgspec.Struct, frozen=True, kw_only=True):
@@ -219,6 +220,8 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
 async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     limit = vault.asked.page_size()
     data = {"after": vault.after() or None, "limit": limit, "deleted": deleted}
+    if vault.asked.query.get("includePending", "").lower() == "true":
+        data["pending"] = True
     response = await list_or_empty(vault, f"{vault.places.certificates}/managed/certificates", data)
     names = response["keys"]
     items = [_item(vault, response["key_info"][name], version=False) for name in names if name in response["key_info"]]
@@ -250,28 +253,35 @@ def _operation(vault: Vault, name: str, found: dict[str, Any], *, status: int = 
 
 def _bundle(vault: Vault, found: dict[str, Any]) -> AzureResponse:
     """Return a certificate in Azure's response format (CertificateBundle)."""
-    name, version = found["name"], found["id"]
-    return AzureResponse(
-        200,
-        {
-            **_item(vault, found, version=True),
-            "kid": vault.url("keys", name, version),
-            "sid": vault.url("secrets", name, version),
-            "cer": _body(found["certificate"]),
-            "policy": policies.from_engine(found["policy"], vault.url("certificates", name, "policy")),
-            "contentType": found["policy"]["content_type"],
-        },
-    )
+    name = found["name"]
+    body = {
+        **_item(vault, found, version=True),
+        "policy": policies.from_engine(found["policy"], vault.url("certificates", name, "policy")),
+        "contentType": content_type_of(found),
+    }
+    if found["certificate"]:
+        body["kid"] = vault.url("keys", name, found["id"])
+        body["sid"] = vault.url("secrets", name, found["id"])
+        body["cer"] = _body(found["certificate"])
+    else:
+        body["pending"] = {"id": vault.url("certificates", name, "pending")}
+    return AzureResponse(200, body)
+
+
+def content_type_of(found: dict[str, Any]) -> str:
+    """Return the format of a version's secret. An older leader reports only that of the policy."""
+    return str(found.get("content_type") or found["policy"]["content_type"])
 
 
 def _item(vault: Vault, found: dict[str, Any], *, version: bool) -> dict[str, Any]:
     der = base64.b64decode(_body(found["certificate"]))
     shown: dict[str, Any] = {
         "id": vault.url("certificates", found["name"], *((found["id"],) if version else ())),
-        "x5t": from_bytes(hashlib.sha1(der, usedforsecurity=False).digest()),
         "attributes": attributes_of(found),
         "tags": found["tags"],
     }
+    if der:
+        shown["x5t"] = from_bytes(hashlib.sha1(der, usedforsecurity=False).digest())
     if "deleted_time" in found:
         shown["recoveryId"] = vault.url("deletedcertificates", found["name"])
         times = {"deletedDate": "deleted_time", "scheduledPurgeDate": "purge_time"}
@@ -283,10 +293,7 @@ def attributes_of(found: dict[str, Any]) -> dict[str, Any]:
     """Return the attributes of a version, which its key and its secret share."""
     return {
         "enabled": found["enabled"],
-        "nbf": to_unix(found["not_before"]),
-        "exp": to_unix(found["not_after"]),
-        "created": to_unix(found["created_time"]),
-        "updated": to_unix(found["updated_time"]),
+        **{field: to_unix(found[ours]) for field, ours in _TIMES.items() if found[ours]},
         "recoveryLevel": "Recoverable" if found["purge_protection"] else "Recoverable+Purgeable",
         "recoverableDays": found["recovery_days"],
     }

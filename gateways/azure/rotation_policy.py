@@ -1,4 +1,4 @@
-"""`/keys/NAME/rotationpolicy`: a transit key's rotation period and version TTL.
+"""`/keys/NAME/rotationpolicy`: a transit key's rotation period, version TTL and expiry notice.
 
 Azure has several ways to express them, such as P1Y or a time before expiry, and a read returns the one that was used.
 """
@@ -11,14 +11,13 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.plugin.helpers.rotation_periods import BEFORE_EXPIRY, NOTIFY, days_of, period_of
 from holdfast.core.request import Operation
-from holdfast.gateways.azure.periods import days_of, period_of
 from holdfast.gateways.azure.vault import AzureResponse, Vault
-from holdfast.proto.errors import InvalidArgument, PermissionDenied, Unimplemented
+from holdfast.proto.errors import InvalidArgument, PermissionDenied
 
 _EXPIRY = "expiryTime"
 _AFTER_CREATE = "timeAfterCreate"
-_BEFORE_EXPIRY = "timeBeforeExpiry"
 _DAY_S = 86_400
 
 
@@ -41,10 +40,11 @@ async def serve(vault: Vault, name: str) -> AzureResponse:
     if vault.asked.method == "PUT":
         await _write(vault, f"{path}/config", _requested_periods(vault.asked.parameters(Rotation)))
     periods = _stored_periods(await vault.send(Operation.READ, path))
-    trigger = {field: periods[field] for field in (_AFTER_CREATE, _BEFORE_EXPIRY) if field in periods}
+    trigger = {field: periods[field] for field in (_AFTER_CREATE, BEFORE_EXPIRY) if field in periods}
+    triggers = {"Rotate": trigger, "Notify": {BEFORE_EXPIRY: periods[NOTIFY]} if NOTIFY in periods else {}}
     body = {
         "id": vault.url("keys", name, "rotationpolicy"),
-        "lifetimeActions": [{"trigger": trigger, "action": {"type": "Rotate"}}] if trigger else [],
+        "lifetimeActions": [{"trigger": when, "action": {"type": kind}} for kind, when in triggers.items() if when],
         "attributes": {_EXPIRY: periods[_EXPIRY]} if _EXPIRY in periods else {},
     }
     return AzureResponse(200, body)
@@ -52,7 +52,9 @@ async def serve(vault: Vault, name: str) -> AzureResponse:
 
 async def _write(vault: Vault, path: str, periods: dict[str, str]) -> None:
     config = _to_config(periods)
-    if periods != _in_days(config):
+    if NOTIFY in periods:
+        config["rotation_policy"] = periods
+    elif periods != _in_days(config):
         # An older leader, or a policy's allowed_parameters, may accept only the settings themselves.
         with contextlib.suppress(InvalidArgument, PermissionDenied):
             await vault.send(Operation.UPDATE, path, {**config, "rotation_policy": periods})
@@ -62,14 +64,21 @@ async def _write(vault: Vault, path: str, periods: dict[str, str]) -> None:
 
 def _requested_periods(policy: Rotation) -> dict[str, str]:
     trigger: dict[str, str] = {}
+    notice: dict[str, str] = {}
     for action in policy.lifetime_actions:
-        if str((action.get("action") or {}).get("type")).lower() != "rotate":
-            raise Unimplemented("the action Notify is not supported: use only Rotate")
+        kind = str((action.get("action") or {}).get("type")).lower()
         fields = action.get("trigger") or {}
-        field = _BEFORE_EXPIRY if days_of(fields.get(_BEFORE_EXPIRY) or "", _BEFORE_EXPIRY) else _AFTER_CREATE
+        if kind == "notify":
+            notice = {NOTIFY: fields.get(BEFORE_EXPIRY) or ""}
+            if not days_of(notice[NOTIFY], BEFORE_EXPIRY):
+                raise InvalidArgument(f"the action Notify needs the trigger {BEFORE_EXPIRY}", field="trigger")
+            continue
+        if kind != "rotate":
+            raise InvalidArgument("the type of a lifetime action must be Rotate or Notify", field="action")
+        field = BEFORE_EXPIRY if days_of(fields.get(BEFORE_EXPIRY) or "", BEFORE_EXPIRY) else _AFTER_CREATE
         trigger = {field: fields.get(field) or ""}
     expiry = (policy.attributes or Expiry()).expiry_time
-    return trigger | ({_EXPIRY: expiry} if expiry else {})
+    return trigger | notice | ({_EXPIRY: expiry} if expiry else {})
 
 
 def _stored_periods(key: Mapping[str, Any]) -> dict[str, str]:
@@ -82,9 +91,9 @@ def _stored_periods(key: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _to_config(periods: Mapping[str, str]) -> dict[str, Any]:
-    days = {field: days_of(text, field) for field, text in periods.items()}
+    days = {field: days_of(text, field) for field, text in periods.items() if field != NOTIFY}
     ttl = days.pop(_EXPIRY, 0)
-    after = ttl - days[_BEFORE_EXPIRY] if _BEFORE_EXPIRY in days else days.get(_AFTER_CREATE, 0)
+    after = ttl - days[BEFORE_EXPIRY] if BEFORE_EXPIRY in days else days.get(_AFTER_CREATE, 0)
     if days and after <= 0:
         raise InvalidArgument(
             "a rotation must be scheduled after the key's creation and before its expiry", field="trigger"

@@ -15,6 +15,7 @@ engines:
   transit: integration/differential/test_transit.py::test_transit
   ACME: integration/engines/test_acme_client.py
   Azure vaults: integration/gateways/azure/test_azure_deployment.py
+  managed certificate versions: integration/engines/test_managed_certificate_upgrade.py
   HSM keys: integration/gateways/azure/test_azure_hsm.py
   regional failover of a secret: integration/gateways/aws/test_aws_regional_failover.py
   secret rotation: integration/gateways/aws/test_aws_rotation_leader_kill.py

@@ -24,6 +24,7 @@ from holdfast.engines.pki.managed.model import (
     UNKNOWN,
     ManagedCertificate,
     Policy,
+    Version,
 )
 from holdfast.proto.errors import InvalidArgument
 
@@ -128,14 +129,28 @@ def policy_of(data: Mapping[str, Any], before: Policy | None) -> Policy:
     return msgspec.structs.replace(policy, exportable=False) if policy.hsm else policy
 
 
-def version_to_response(name: str, managed: ManagedCertificate, number: int, rules: Rules) -> dict[str, Any]:
+def certificate_to_response(name: str, managed: ManagedCertificate, rules: Rules) -> dict[str, Any]:
+    """Return the response fields of the latest version, or of a disabled placeholder while the first is pending."""
+    if managed.latest:
+        return version_to_response(name, managed, managed.latest, managed.current, rules)
+    assert managed.pending is not None
+    return {
+        **_shared_fields(name, managed, 1, rules),
+        **dict.fromkeys(("certificate", "not_before", "not_after"), ""),
+        **dict.fromkeys(("created_time", "updated_time"), _time(managed.pending.created)),
+        "ca_chain": [],
+        "enabled": False,
+        "tags": managed.pending.tags,
+        "content_type": managed.policy.content_type,
+    }
+
+
+def version_to_response(
+    name: str, managed: ManagedCertificate, number: int, version: Version, rules: Rules
+) -> dict[str, Any]:
     """Return the response fields of a version, with its policy and without its key."""
-    version = managed.versions[number]
-    body = {
-        "name": name,
-        "id": id_of(managed.id, number),
-        "version": number,
-        "latest_version": managed.latest,
+    return {
+        **_shared_fields(name, managed, number, rules),
         "certificate": forms.pem(version.certificate),
         "ca_chain": [forms.pem(der) for der in version.chain],
         "created_time": rfc3339(version.created),
@@ -144,6 +159,16 @@ def version_to_response(name: str, managed: ManagedCertificate, number: int, rul
         "not_after": rfc3339(version.not_after),
         "enabled": version.enabled,
         "tags": version.tags,
+        "content_type": version.content_type,
+    }
+
+
+def _shared_fields(name: str, managed: ManagedCertificate, number: int, rules: Rules) -> dict[str, Any]:
+    body = {
+        "name": name,
+        "id": id_of(managed.id, number),
+        "version": number,
+        "latest_version": managed.latest,
         "policy": policy_to_response(managed.policy),
         "renewal_time": _time(managed.due if managed.deleted is None else None),
         "renewal_role": managed.role,
@@ -152,7 +177,7 @@ def version_to_response(name: str, managed: ManagedCertificate, number: int, rul
     }
     if managed.deleted is not None:
         body |= {"deleted_time": _time(managed.deleted), "purge_time": _time(managed.purged)}
-        body["purge_protection"] = managed.protected
+        body["purge_protection"] = rules.protects(managed.protected)
     return body
 
 

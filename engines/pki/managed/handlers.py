@@ -8,7 +8,7 @@ import binascii
 import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers import version_ids
@@ -20,7 +20,13 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.effects import authorize_key_use
 from holdfast.engines.pki.managed import hsm_keys, store
-from holdfast.engines.pki.managed.fields import BITS_MAX, policy_of, policy_to_response, version_to_response
+from holdfast.engines.pki.managed.derived_policy import derive_parameters, policy_to_update
+from holdfast.engines.pki.managed.fields import (
+    certificate_to_response,
+    policy_of,
+    policy_to_response,
+    version_to_response,
+)
 from holdfast.engines.pki.managed.model import (
     CANCELLED,
     COMPLETED,
@@ -30,6 +36,7 @@ from holdfast.engines.pki.managed.model import (
     ManagedCertificate,
     Pending,
 )
+from holdfast.engines.pki.managed.pkcs12 import encode_pkcs12
 from holdfast.engines.pki.managed.policy_issuance import authorize, build_policy_csr, issue_version, new_key, version_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
@@ -37,21 +44,27 @@ from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound,
 async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Create a version, or a pending CSR if an external CA signs."""
     name, before = ctx.fields["name"], await store.load_for_create(ctx, view)
-    policy = policy_of(ctx.data, before.policy if before else None)
+    policy = policy_of(ctx.data, policy_to_update(before) if before else None)
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
     if before is not None and before.pending is not None and before.pending.status == IN_PROGRESS:
         raise FailedPrecondition("a version is already pending: merge its certificate, or cancel it first")
     if policy.hsm:
         return await hsm_keys.create(hsm, ctx, view, before, managed)
-    reused = await store.key_of(view, before, before.latest) if before and before.latest and policy.reuse_key else None
+    reused = await store.key_of(view, managed, managed.latest) if managed.reuses_key else None
     private = reused or await new_key(ctx, policy)
-    exportable = reused is None or managed.versions[managed.latest].exportable
+    exportable = reused is None or managed.current.exportable
     tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
     store.discard_pending_hsm_key(view, managed)
     csr = await ctx.compute(build_policy_csr, policy, private)
     if policy.issuer == UNKNOWN:
         pending = Pending(
-            status=IN_PROGRESS, request=csr, issuer=UNKNOWN, tags=tags, enabled=enabled, exportable=exportable
+            status=IN_PROGRESS,
+            request=csr,
+            issuer=UNKNOWN,
+            tags=tags,
+            enabled=enabled,
+            exportable=exportable,
+            created=ctx.now,
         )
         managed = msgspec.structs.replace(managed, pending=pending)
         store.save_key(view, managed, 0, private, policy.key_type)
@@ -61,7 +74,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         pending = Pending(status=COMPLETED, request=csr, issuer=policy.issuer)
         managed = msgspec.structs.replace(managed, pending=pending)
         store.save_key(view, managed, managed.latest, private, policy.key_type)
-    store.save(view, name, before, managed)
+    await store.save(view, name, before, managed)
     return Response(data=store.pending_to_response(name, pending))
 
 
@@ -69,11 +82,9 @@ async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -
     """Import a certificate and its private key as a new version."""
     name, before = ctx.fields["name"], await store.load_for_create(ctx, view)
     private, certificates = await _parse_bundle(ctx)
-    leaf = certificates[0]
-    kind, bits = keys.type_and_bits(leaf.public_key())
-    parameters = {**ctx.data, "key_type": ctx.data["key_type"] or kind, "key_bits": min(bits, BITS_MAX)}
-    parameters["subject"] = ctx.data["subject"] or leaf.subject.rfc4514_string() or "CN="
-    parameters["issuer"] = ctx.data["issuer"] or UNKNOWN
+    derived = derive_parameters(certificates[0])
+    parameters = {**ctx.data, **{field: ctx.data[field] or value for field, value in derived.items()}}
+    parameters["key_bits"] = derived["key_bits"]
     policy = policy_of(parameters, before.policy if before else None)
     # Authorize even if the policy is unchanged, because a renewal may have the role sign the imported key.
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
@@ -82,9 +93,9 @@ async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -
     if managed.policy.hsm:
         return await hsm_keys.import_version(hsm, ctx, view, before, managed, version, private)
     managed = managed.with_version(version)
-    store.save_key(view, managed, managed.latest, private, kind)
-    store.save(view, name, before, managed)
-    return await _version_response(view, name, managed, managed.latest)
+    store.save_key(view, managed, managed.latest, private, derived["key_type"])
+    await store.save(view, name, before, managed)
+    return await _latest_response(view, name, managed)
 
 
 async def merge(ctx: HandlerContext, view: StorageView) -> Response:
@@ -107,52 +118,52 @@ async def merge(ctx: HandlerContext, view: StorageView) -> Response:
         store.save_key(view, managed, managed.latest, await store.key_of(view, before, 0), before.policy.key_type)
     completed = msgspec.structs.replace(pending, status=COMPLETED, hsm=b"")
     managed = msgspec.structs.replace(store.drop_pending(view, managed), pending=completed)
-    store.save(view, name, before, managed)
-    return await _version_response(view, name, managed, managed.latest)
+    await store.save(view, name, before, managed)
+    return await _latest_response(view, name, managed)
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a version without its private key."""
+    name = ctx.fields["name"]
     managed = await store.load(ctx, view)
-    return await _version_response(view, ctx.fields["name"], managed, number_of(managed, ctx.fields["version"]))
+    if _names_placeholder(managed, ctx.fields["version"]):
+        return await _latest_response(view, name, managed)
+    number, version = await store.load_version(view, managed, ctx.fields["version"])
+    return Response(data=version_to_response(name, managed, number, version, await rules(view)))
 
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
     """Update a version's enabled flag and tags."""
-    name, before = ctx.fields["name"], await store.load(ctx, view)
-    number = number_of(before, ctx.fields["version"])
-    version = before.versions[number]
-    changed = msgspec.structs.replace(
-        version,
-        enabled=version.enabled if ctx.data["enabled"] is None else ctx.data["enabled"],
-        tags=version.tags if ctx.data["tags"] is None else ctx.data["tags"],
-        updated=ctx.now,
-    )
-    managed = msgspec.structs.replace(before, versions={**before.versions, number: changed})
-    store.save(view, name, before, managed)
-    return await _version_response(view, name, managed, number)
+    name = ctx.fields["name"]
+    before = await store.load(ctx, view)
+    changes = {field: ctx.data[field] for field in ("enabled", "tags") if ctx.data[field] is not None}
+    if before.pending and _names_placeholder(before, ctx.fields["version"]):
+        managed = msgspec.structs.replace(before, pending=msgspec.structs.replace(before.pending, **changes))
+    else:
+        number, version = await store.load_version(view, before, ctx.fields["version"])
+        changed = msgspec.structs.replace(before.versions.get(number, version), updated=ctx.now, **changes)
+        managed = msgspec.structs.replace(before, versions={**before.versions, number: changed})
+    await store.save(view, name, before, managed)
+    return await read(ctx, view)
 
 
 async def private(ctx: HandlerContext, view: StorageView) -> Response:
-    """Return a version with its private key, in the policy's content type."""
+    """Return a version with its private key, in the version's content type."""
     managed = await store.load(ctx, view)
     await authorize_key_use(ctx, managed.role)
-    number = number_of(managed, ctx.fields["version"])
-    version, policy = managed.versions[number], managed.policy
+    number, version = await store.load_version(view, managed, ctx.fields["version"])
     if not version.enabled:
         raise FailedPrecondition("this version is disabled: enable it, or read another", details=store.DISABLED)
-    non_exportable = not (policy.exportable and version.exportable)
-    if non_exportable and not ctx.data["without_key"]:
+    if not version.exportable and not ctx.data["without_key"]:
         raise FailedPrecondition(
-            "the certificate's key is not exportable: its policy has exportable=false, or had it when the key"
-            " was generated"
+            "this version's key is not exportable: set exportable=true and create a version with a new key"
         )
-    key = b"" if non_exportable else await store.key_of(view, managed, number)
+    key = await store.key_of(view, managed, number) if version.exportable else b""
     value = await ctx.compute(
-        _encode_bundle, ctx.fields["name"], key, (version.certificate, *version.chain), policy.content_type
+        _encode_bundle, ctx.fields["name"], key, (version.certificate, *version.chain), version.content_type
     )
-    body = version_to_response(ctx.fields["name"], managed, number, await rules(view))
-    return Response(data={**body, "value": value, "content_type": policy.content_type})
+    body = version_to_response(ctx.fields["name"], managed, number, version, await rules(view))
+    return Response(data={**body, "value": value})
 
 
 async def list_certificates(ctx: HandlerContext, view: StorageView) -> Response:
@@ -161,16 +172,20 @@ async def list_certificates(ctx: HandlerContext, view: StorageView) -> Response:
     info, retention = {}, await rules(view)
     async for name in paced(names):
         managed = await store.find(view, name)
-        if managed is not None and managed.versions and (managed.deleted is not None) is ctx.data["deleted"]:
-            info[name] = version_to_response(name, managed, managed.latest, retention)
+        if managed is None or (managed.deleted is not None) is not ctx.data["deleted"]:
+            continue
+        if managed.latest or (managed.pending and (managed.deleted or ctx.data["pending"])):
+            info[name] = certificate_to_response(name, managed, retention)
     return Response(data={"keys": names, "key_info": info}, warnings=warnings)
 
 
 async def versions(ctx: HandlerContext, view: StorageView) -> Response:
     """List a certificate's versions, oldest first."""
     name, managed, retention = ctx.fields["name"], await store.load(ctx, view), await rules(view)
-    numbers = [number for number in sorted(managed.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): version_to_response(name, managed, number, retention) for number in numbers}
+    page = store.scan_versions(view, managed, ctx.data["after"], ctx.data["limit"])
+    info = {
+        str(number): version_to_response(name, managed, number, version, retention) async for number, version in page
+    }
     return Response(data={"keys": list(info), "key_info": info})
 
 
@@ -182,17 +197,17 @@ async def read_policy(ctx: HandlerContext, view: StorageView) -> Response:
 async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     """Update the policy for future versions."""
     before = await store.load(ctx, view)
-    policy = policy_of(ctx.data, before.policy)
+    policy = policy_of(ctx.data, policy_to_update(before))
     try:
         role = await authorize(ctx, view, policy)
     except (PermissionDenied, FailedPrecondition, InvalidArgument):
-        if policy != before.policy:
+        if policy != policy_to_update(before):
             raise
         return Response(
             data=policy_to_response(policy)
         )  # writing the same policy needs no authorization, and grants none
     managed = store.with_policy(ctx, before, policy, role)
-    store.save(view, ctx.fields["name"], before, managed)
+    await store.save(view, ctx.fields["name"], before, managed)
     return Response(data=policy_to_response(managed.policy))
 
 
@@ -210,7 +225,7 @@ async def cancel(ctx: HandlerContext, view: StorageView) -> Response:
     if before.pending is None or before.pending.status != IN_PROGRESS:
         raise FailedPrecondition("no pending version exists that could be cancelled")
     pending = msgspec.structs.replace(before.pending, status=CANCELLED)
-    store.save(view, ctx.fields["name"], before, msgspec.structs.replace(before, pending=pending))
+    await store.save(view, ctx.fields["name"], before, msgspec.structs.replace(before, pending=pending))
     return Response(data=store.pending_to_response(ctx.fields["name"], pending))
 
 
@@ -222,19 +237,19 @@ async def delete_pending(ctx: HandlerContext, view: StorageView) -> Response:
     body = store.pending_to_response(name, before.pending)
     store.discard_pending_hsm_key(view, before)
     if before.versions:
-        store.save(view, name, before, store.drop_pending(view, before))
+        await store.save(view, name, before, store.drop_pending(view, before))
     else:
-        store.remove(view, name, before)
+        await store.remove(view, name, before)
     return Response(data=body)
 
 
-def number_of(managed: ManagedCertificate, text: str) -> int:
-    """Resolve a version id, a number or "latest" to a version number. Raise NotFound if it does not exist."""
-    return version_ids.number_of(managed.id, managed.versions, managed.latest, text)
+def _names_placeholder(managed: ManagedCertificate, text: str) -> bool:
+    """Return whether `text` names the first version while that is pending."""
+    return not managed.latest and text.lower() in (version_ids.LATEST, "1", version_ids.id_of(managed.id, 1))
 
 
-async def _version_response(view: StorageView, name: str, managed: ManagedCertificate, number: int) -> Response:
-    return Response(data=version_to_response(name, managed, number, await rules(view)))
+async def _latest_response(view: StorageView, name: str, managed: ManagedCertificate) -> Response:
+    return Response(data=certificate_to_response(name, managed, await rules(view)))
 
 
 def _leaf_and_chain(certificates: list[x509.Certificate]) -> tuple[bytes, tuple[bytes, ...]]:
@@ -272,14 +287,10 @@ async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certifica
 
 
 def _encode_bundle(name: str, key: bytes, certificates: tuple[bytes, ...], content_type: str) -> str:
-    """Encode certificates and an optional key as PEM, or as base64 of an unencrypted PKCS #12 file."""
-    loaded = keys.load(key) if key else None
+    """Encode certificates and an optional key as PEM, or as base64 of a PKCS #12 file with an empty password."""
+    if key:
+        encoding = Encoding.PEM if content_type == PEM else Encoding.DER
+        key = keys.load(key).private_bytes(encoding, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     if content_type == PEM:
-        form = serialization.PrivateFormat.PKCS8
-        pem = loaded.private_bytes(Encoding.PEM, form, serialization.NoEncryption()).decode() if loaded else ""
-        return pem + "\n".join(map(forms.pem, certificates)) + "\n"
-    leaf, *chain = map(x509.load_der_x509_certificate, certificates)
-    bundle = pkcs12.serialize_key_and_certificates(
-        name.encode(), loaded, leaf, chain or None, serialization.NoEncryption()
-    )
-    return base64.b64encode(bundle).decode()
+        return key.decode() + "\n".join(map(forms.pem, certificates)) + "\n"
+    return base64.b64encode(encode_pkcs12(name, key, certificates)).decode()

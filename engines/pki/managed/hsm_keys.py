@@ -27,7 +27,7 @@ from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.side_effects import SideEffect, SideEffectContext
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.managed import store
-from holdfast.engines.pki.managed.fields import version_to_response
+from holdfast.engines.pki.managed.fields import certificate_to_response
 from holdfast.engines.pki.managed.model import (
     COMPLETED,
     IN_PROGRESS,
@@ -77,7 +77,7 @@ async def create(
     ) -> tuple[ManagedCertificate, dict[str, Any]]:
         tags, enabled = ctx.data["tags"] or {}, ctx.data["enabled"] is not False
         attributes: dict[str, Any] = {"issuer": policy.issuer, "tags": tags, "enabled": enabled, "exportable": False}
-        pending = Pending(status=COMPLETED, request=made.request, **attributes)
+        pending = Pending(status=COMPLETED, request=made.request, created=ctx.now, **attributes)
         if policy.issuer == UNKNOWN:
             pending = msgspec.structs.replace(pending, status=IN_PROGRESS, hsm=reused or object_id)
         else:
@@ -111,7 +111,7 @@ async def import_version(
         _: None,
     ) -> tuple[ManagedCertificate, dict[str, Any]]:
         after = after.with_version(msgspec.structs.replace(version, exportable=False, hsm=object_id))
-        return after, version_to_response(ctx.fields["name"], after, after.latest, retention)
+        return after, certificate_to_response(ctx.fields["name"], after, retention)
 
     return _run_in_hsm(hsm, ctx, view, before, managed, work, finish)
 
@@ -147,7 +147,7 @@ def _run_in_hsm(
         view.delete(f"{LEFTOVER}/{leftover}")
         after = managed if current is None else store.with_policy(ctx, current, managed.policy, managed.role)
         after, body = await finish(view, after, key_id, results[0])
-        store.save(view, name, current, after)
+        await store.save(view, name, current, after)
         response_data.update(body)
 
     return Response(data={}, act=SideEffect(do=do, record=record))
@@ -185,11 +185,11 @@ async def prepare_key(
 ) -> HsmKeyMaterial:
     """Sign a CSR, and a self-signed certificate if the policy requires it. Generate the key first if `new` is set."""
     policy, label = managed.policy, label_of(managed.id)
-    kind = _kind(policy) if new else kind_of(managed.versions[managed.latest])
+    kind = _kind(policy) if new else kind_of(managed.current)
     if new:
         public = await generate_hsm_key(hsm, label, object_id, kind)
     else:
-        public = keys.public_der(_certificate(managed.versions[managed.latest]).public_key())
+        public = keys.public_der(_certificate(managed.current).public_key())
     algorithm, hash_function = _ECDSA_ALGORITHMS.get(kind, ("RS256", hashlib.sha256))
 
     async def sign(data: bytes) -> bytes:
@@ -220,7 +220,7 @@ async def issue_hsm_version(
         version = version_of(ctx, made.certificate, (), tags)
     else:
         version = await sign_with_role(ctx, view, managed, made.public, tags)
-    return msgspec.structs.replace(version, exportable=False, hsm=object_id)
+    return msgspec.structs.replace(version, is_issued=True, exportable=False, hsm=object_id)
 
 
 def kind_of(version: Version) -> str:
@@ -242,4 +242,4 @@ def _kind(policy: Policy) -> str:
 
 def _reused_key_id(managed: ManagedCertificate) -> bytes:
     """Return the id of the HSM key that the next version reuses, or b"" if it needs a new key."""
-    return managed.versions[managed.latest].hsm if managed.policy.reuse_key and managed.latest else b""
+    return managed.current.hsm if managed.policy.reuse_key and managed.latest else b""

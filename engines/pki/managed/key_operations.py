@@ -30,7 +30,6 @@ from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.effects import authorize_key_use
 from holdfast.engines.pki.managed import store
-from holdfast.engines.pki.managed.handlers import number_of
 from holdfast.engines.pki.managed.hsm_keys import kind_of
 from holdfast.engines.pki.managed.model import ManagedCertificate, Version
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -48,15 +47,18 @@ _USAGES: Mapping[str, tuple[str, ...]] = {
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the public key and the attributes of a version's key."""
     managed = await store.load(ctx, view)
-    number = number_of(managed, ctx.fields["version"])
-    return Response(data=_key_to_response(ctx.fields["name"], managed, number, await rules(view)))
+    number, version = await store.load_version(view, managed, ctx.fields["version"])
+    return Response(data=_key_to_response(ctx.fields["name"], managed, number, version, await rules(view)))
 
 
 async def list_key_versions(ctx: HandlerContext, view: StorageView) -> Response:
     """List the keys of a certificate's versions, oldest first."""
     managed, retention = await store.load(ctx, view), await rules(view)
-    numbers = [number for number in sorted(managed.versions) if number > ctx.data["after"]][: ctx.data["limit"]]
-    info = {str(number): _key_to_response(ctx.fields["name"], managed, number, retention) for number in numbers}
+    page = store.scan_versions(view, managed, ctx.data["after"], ctx.data["limit"])
+    info = {
+        str(number): _key_to_response(ctx.fields["name"], managed, number, version, retention)
+        async for number, version in page
+    }
     return Response(data={"keys": list(info), "key_info": info})
 
 
@@ -67,8 +69,7 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
     managed = await store.load(ctx, view)
     await authorize_key_use(ctx, managed.role)
-    number = number_of(managed, data["version"])
-    version = managed.versions[number]
+    number, version = await store.load_version(view, managed, data["version"])
     certificate = x509.load_der_x509_certificate(version.certificate)
     _attributes(version).check(operation, ctx.now)
     if operation not in _operations(certificate):
@@ -90,8 +91,9 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=body | {"value": base64.b64encode(result).decode()})
 
 
-def _key_to_response(name: str, managed: ManagedCertificate, number: int, held: Rules) -> dict[str, object]:
-    version = managed.versions[number]
+def _key_to_response(
+    name: str, managed: ManagedCertificate, number: int, version: Version, held: Rules
+) -> dict[str, object]:
     certificate = x509.load_der_x509_certificate(version.certificate)
     public = certificate.public_key()
     return {
@@ -109,7 +111,7 @@ def _key_to_response(name: str, managed: ManagedCertificate, number: int, held: 
         "expires": unix_s(version.not_after),
         "operations": _operations(certificate),
         "tags": version.tags,
-        "exportable": managed.policy.exportable and version.exportable,
+        "exportable": version.exportable,
         "hsm": bool(version.hsm),
         "managed": True,
         **held.to_response(),

@@ -1,7 +1,11 @@
 """The stored records of managed certificates. No I/O.
 
-managed/<name>             a certificate and its versions (`ManagedCertificate`)
+managed/<name>             a certificate and its latest version (`ManagedCertificate`)
+managed-versions/<id>/<n>  an earlier version (`EarlierVersion`), from feature level 5
 managed-keys/<id>/<n>      the private key of version n; 0 is the pending version
+managed-moving/<name>      marks a certificate whose record may still hold earlier versions
+managed-backfill           the progress of marking all existing certificates so
+managed-purged/<id>        marks a purged certificate whose versions and keys are still being deleted
 managed-due/<hour>/<name>  marks a certificate for renewal or purging in that hour since the Unix epoch
 managed-issuers/<name>     an issuer name that policies can use (`NamedIssuer`)
 managed-contacts           the contacts (`Contacts`)
@@ -24,6 +28,9 @@ PEM, PKCS12 = "application/x-pem-file", "application/x-pkcs12"
 IN_PROGRESS, COMPLETED, CANCELLED = "inProgress", "completed", "cancelled"
 
 RENEWED_AT_PERCENT = 80
+EARLIEST_PERCENT = 10
+"""The part of its lifetime for which `renewed_days_before` leaves a version alone: Azure allows 27 days per month."""
+
 RETRY_DELAY = timedelta(hours=1)
 """The delay before a failed renewal is retried."""
 
@@ -64,7 +71,8 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     certificate, chain: DER. The chain excludes the certificate itself.
     not_before, not_after: the certificate's notBefore and notAfter.
-    exportable: False if the key was ever non-exportable, regardless of the current policy.
+    content_type, exportable: fixed at creation. Without a content type, both still depend on the policy: see `pinned`.
+    is_issued: whether this mount signed it at `created`, which `not_before` may precede by any amount.
     hsm: the id of the key in the HSM, or b"" if the key is in storage.
     """
 
@@ -78,6 +86,32 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     hsm: bytes = b""
     updated: datetime | None = None
     tags: dict[str, str] = {}
+    content_type: str = ""
+    is_issued: bool = False
+
+    def pinned(self, policy: Policy) -> Version:
+        """Return the version with the policy's format and export rule, unless it has its own."""
+        if self.content_type:
+            return self
+        exportable = self.exportable and policy.exportable
+        return msgspec.structs.replace(self, content_type=policy.content_type, exportable=exportable)
+
+    def renews_at(self, policy: Policy) -> datetime | None:
+        """Return when the policy replaces this version, which its issuer may have made shorter than requested."""
+        start = self.created if self.is_issued else self.not_before
+        lifetime = self.not_after - start
+        lead = timedelta(days=policy.renewed_days_before)
+        if not lead:
+            return start + lifetime * policy.renewed_at_percent / 100 if policy.renewed_at_percent else None
+        if lead >= lifetime:
+            return start + lifetime * RENEWED_AT_PERCENT / 100
+        return max(self.not_after - lead, start + lifetime * EARLIEST_PERCENT / 100)
+
+
+class EarlierVersion(Record, frozen=True, kw_only=True):
+    """A version in its own record."""
+
+    version: Version
 
 
 class Pending(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -90,6 +124,7 @@ class Pending(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     enabled: bool = True
     exportable: bool = True
     hsm: bytes = b""
+    created: datetime | None = None
 
 
 class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
@@ -98,6 +133,9 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     id: identifies the certificate in the storage paths of its keys.
     role: the role that the policy's author was authorized for; no other role signs. Empty if no role signs, and in
         records written by 0.2.0, which ignores and drops this field (see `policy_issuance.sign_with_role`).
+    latest: the versions are numbered from 1 to this; 0 while the first is pending.
+    versions: the latest version, and those that `store` has not moved to their own records. They override a copy there.
+    moved_hsm_keys: the HSM keys of the versions that were moved.
     longest_s: the mount's maximum TTL when the policy was written.
     failed, again_at: the error of the last failed renewal, and the time of the retry.
     protected: whether the certificate was deleted under purge protection.
@@ -108,6 +146,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     role: str = ""
     latest: int = 0
     versions: dict[int, Version] = {}  # noqa: RUF012  (msgspec copies it)
+    moved_hsm_keys: tuple[bytes, ...] = ()
     pending: Pending | None = None
     longest_s: int = 0
     failed: str = ""
@@ -116,23 +155,50 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     purged: datetime | None = None
     protected: bool = False
 
+    @property
+    def numbers(self) -> range:
+        """The numbers of all versions."""
+        return range(1, self.latest + 1)
+
+    @property
+    def current(self) -> Version:
+        """The latest version, which must exist."""
+        return self.versions[self.latest].pinned(self.policy)
+
+    @property
+    def hsm_keys(self) -> set[bytes]:
+        """The ids of all versions' HSM keys."""
+        return {*self.moved_hsm_keys, *(version.hsm for version in self.versions.values() if version.hsm)}
+
+    @property
+    def reuses_key(self) -> bool:
+        """Whether the next version has the current key. A key that can be exported cannot become non-exportable."""
+        return bool(self.latest) and self.policy.reuse_key and (self.policy.exportable or not self.current.exportable)
+
     def with_version(self, version: Version) -> ManagedCertificate:
         """Return a copy with `version` added as the latest version."""
         number = self.latest + 1
         return msgspec.structs.replace(
-            self, latest=number, versions={**self.versions, number: version}, failed="", again_at=None
+            self,
+            latest=number,
+            versions={**self.versions, number: version.pinned(self.policy)},
+            failed="",
+            again_at=None,
         )
 
     def with_policy(self, policy: Policy) -> ManagedCertificate:
-        """Return a copy with a new policy. Non-exportable keys remain non-exportable."""
-        changed = msgspec.structs.replace(self, policy=policy, failed="", again_at=None)
-        if self.policy.exportable:
-            return changed
-        versions = {
-            number: msgspec.structs.replace(version, exportable=False) for number, version in self.versions.items()
+        """Return a copy with a new policy for future versions."""
+        differs = (policy.content_type, policy.exportable) != (self.policy.content_type, self.policy.exportable)
+        versions = {  # the record may have no room to pin them all without need
+            number: version.pinned(self.policy) if differs or number == self.latest else version
+            for number, version in self.versions.items()
         }
-        pending = self.pending and msgspec.structs.replace(self.pending, exportable=False)
-        return msgspec.structs.replace(changed, versions=versions, pending=pending)
+        pending = self.pending
+        if pending is not None and not self.policy.exportable:
+            pending = msgspec.structs.replace(pending, exportable=False)
+        return msgspec.structs.replace(
+            self, policy=policy, versions=versions, pending=pending, failed="", again_at=None
+        )
 
     @property
     def due(self) -> datetime | None:
@@ -142,13 +208,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
         current, policy = self.versions.get(self.latest), self.policy
         if current is None or policy.issuer == UNKNOWN or not current.enabled:
             return None
-        if self.again_at is not None:
-            return self.again_at
-        if policy.renewed_days_before:
-            return current.not_after - timedelta(days=policy.renewed_days_before)
-        if policy.renewed_at_percent:
-            return current.not_before + (current.not_after - current.not_before) * policy.renewed_at_percent / 100
-        return None
+        return self.again_at or current.renews_at(policy)
 
 
 class Person(msgspec.Struct, frozen=True, kw_only=True):

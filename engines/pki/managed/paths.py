@@ -24,7 +24,11 @@ _LIST_VERSIONS = {
     "after": Integer("The last version number of the previous page.", default=0),
     "limit": Limit("The maximum number of versions to return. If omitted, 0 or negative, all are returned."),
 }
-_LIST = {**PAGING, "deleted": Boolean("List deleted certificates instead of active ones.", default=False)}
+_LIST = {
+    **PAGING,
+    "deleted": Boolean("List deleted certificates instead of active ones.", default=False),
+    "pending": Boolean("Also describe certificates whose first version is pending.", default=False),
+}
 
 
 async def _exists(ctx: HandlerContext, view: StorageView) -> bool:

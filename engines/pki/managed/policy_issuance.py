@@ -51,7 +51,9 @@ _DN_ATTRIBUTES: Mapping[str, str] = {
     "EMAIL": "email",
     "EMAILADDRESS": "email",
 }
-_DN_PART = re.compile(r"""\s*(\w+)\s*=\s*(?:"((?:[^"\\]|\\.|"")*)"\s*|((?:[^,;\\]|\\.)*))(?:[,;](?!\Z)|\Z)""")
+DN_NAMES = {"1.2.840.113549.1.9.1": "E", "2.5.4.5": "SERIALNUMBER", "2.5.4.17": "POSTALCODE"}
+"""The attributes that RFC 4514 writes as OIDs."""
+_DN_PART = re.compile(r"""\s*([\w.]+)\s*=\s*(?:"((?:[^"\\]|\\.|"")*)"\s*|((?:[^,;\\]|\\.)*))(?:[,;](?!\Z)|\Z)""")
 """One attribute of a distinguished name: its type, and its value either in quotes or without them."""
 _ESCAPE = re.compile(r"\\(.)")
 
@@ -80,8 +82,10 @@ async def issue_version(
     policy = managed.policy
     if policy.issuer == SELF:
         certificate = await ctx.compute(self_sign, policy, int(ctx.now.timestamp()), records.new_serial(ctx), private)
-        return version_of(ctx, certificate, (), tags)
-    return await sign_with_role(ctx, view, managed, keys.public_of(private), tags)
+        version = version_of(ctx, certificate, (), tags)
+    else:
+        version = await sign_with_role(ctx, view, managed, keys.public_of(private), tags)
+    return msgspec.structs.replace(version, is_issued=True)
 
 
 async def sign_with_role(
@@ -113,7 +117,7 @@ async def sign_with_role(
     )
     if not managed.role:  # a trial that is neither stored nor returned
         trial = await _sign(signing_ctx, view, msgspec.structs.replace(role, no_store=True), plan)
-        if not _is_equivalent(x509.load_der_x509_certificate(managed.versions[managed.latest].certificate), *trial[:2]):
+        if not _is_equivalent(x509.load_der_x509_certificate(managed.current.certificate), *trial[:2]):
             raise FailedPrecondition(
                 "no authorized role is recorded for this certificate, and its renewal would differ from the current"
                 " version: write the certificate's policy again with a token that may issue with the role"
@@ -226,7 +230,7 @@ def parse_subject(text: str) -> Subject:
     text, position = text.strip(), 0
     while position < len(text):
         part = _DN_PART.match(text, position)
-        attribute = part and _DN_ATTRIBUTES.get(part[1].upper())
+        attribute = part and _DN_ATTRIBUTES.get(DN_NAMES.get(part[1], part[1].upper()))
         if part is None or attribute is None:
             raise InvalidArgument(
                 "subject must look like CN=www.example.com, O=Example;"
@@ -265,7 +269,7 @@ def self_sign(policy: Policy, now: int, serial: int, private: bytes, key: Any = 
         serial=serial,
         not_before=now - 30,
         not_after=int(not_after.timestamp()),
-        key_usage=certificates.usages(policy.key_usage),
+        key_usage=certificates.usages(name.replace("nonRepudiation", "contentCommitment") for name in policy.key_usage),
         purposes=policy.purposes,
         constraints=True,
     )

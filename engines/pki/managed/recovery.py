@@ -6,7 +6,7 @@ import base64
 
 import msgspec
 
-from holdfast.core.plugin import MALFORMED, Base64, HandlerContext, Response, StorageView
+from holdfast.core.plugin import MALFORMED, Base64, FeatureLevel, HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     BACKUP_BYTES_MAX,
     check_may_create,
@@ -15,12 +15,16 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
 )
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki.managed import store
-from holdfast.engines.pki.managed.fields import version_to_response
+from holdfast.engines.pki.managed.fields import certificate_to_response
 from holdfast.engines.pki.managed.model import ManagedCertificate
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
 
 _BACKUP_KEY_PATH = "backup-key"
 _KIND = "certificate"
+
+_RECORD_OVERHEAD_BYTES = 350
+_RESTORED_BYTES_MAX = 2040 * 1024
+"""A restore is one write of up to 2 MiB, with a record for each key."""
 
 RESTORE = {
     "backup": Base64(
@@ -42,46 +46,55 @@ async def delete(ctx: HandlerContext, view: StorageView) -> Response:
     """Soft-delete a certificate."""
     name, before, retention = ctx.fields["name"], await store.load(ctx, view), await rules(view)
     if not before.versions:
-        raise FailedPrecondition("the certificate has no version yet: delete its pending request instead")
+        (await view.feature_level()).require(FeatureLevel.V0_6, "deleting a pending certificate instead of its request")
     deleted = msgspec.structs.replace(
         before, deleted=ctx.now, purged=retention.purged(ctx.now), protected=retention.purge_protection
     )
-    store.save(view, name, before, deleted)
-    return Response(data=version_to_response(name, deleted, deleted.latest, retention))
+    await store.save(view, name, before, deleted)
+    return Response(data=certificate_to_response(name, deleted, retention))
 
 
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a soft-deleted certificate."""
     deleted = await _load(ctx, view)
-    return Response(data=version_to_response(ctx.fields["name"], deleted, deleted.latest, await rules(view)))
+    return Response(data=certificate_to_response(ctx.fields["name"], deleted, await rules(view)))
 
 
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
     """Recover a soft-deleted certificate."""
     name, before = ctx.fields["name"], await _load(ctx, view)
     managed = msgspec.structs.replace(before, deleted=None, purged=None, protected=False)
-    store.save(view, name, before, managed)
-    return Response(data=version_to_response(name, managed, managed.latest, await rules(view)))
+    await store.save(view, name, before, managed)
+    return Response(data=certificate_to_response(name, managed, await rules(view)))
 
 
 async def purge(ctx: HandlerContext, view: StorageView) -> Response:
     """Permanently delete a soft-deleted certificate, unless it is under purge protection."""
     deleted = await _load(ctx, view)
-    if deleted.protected:
+    if (await rules(view)).protects(deleted.protected):
         raise FailedPrecondition(
             "this certificate is under purge protection: it is removed when its recovery window has passed"
         )
-    store.remove(view, ctx.fields["name"], deleted)
+    await store.remove(view, ctx.fields["name"], deleted)
     return Response()
 
 
 async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an encrypted backup of a certificate with all its versions and keys."""
     name, managed = ctx.fields["name"], await store.load(ctx, view)
-    private_keys = {number: await store.key_of(view, managed, number) for number in managed.versions}
-    content = msgspec.msgpack.encode(
-        _Backup(name=name, managed=msgspec.structs.replace(managed, pending=None), keys=private_keys)
-    )
+    if not managed.latest:
+        raise FailedPrecondition("the certificate has no version yet: merge its signed certificate first")
+    versions = {}
+    private_keys = {}
+    size = 0
+    async for number, version in store.scan_versions(view, managed):
+        versions[number] = version
+        private_keys[number] = await store.key_of(view, managed, number)
+        size += len(msgspec.msgpack.encode(version)) + len(private_keys[number]) + _RECORD_OVERHEAD_BYTES
+        if size > _RESTORED_BYTES_MAX - len(msgspec.msgpack.encode(managed.policy)):
+            raise FailedPrecondition("the certificate has too many versions to be restored at once: use a snapshot")
+    whole = msgspec.structs.replace(managed, versions=versions, pending=None)
+    content = msgspec.msgpack.encode(_Backup(name=name, managed=whole, keys=private_keys))
     backup = await encrypt_backup(ctx, view, _BACKUP_KEY_PATH, _KIND, content)
     return Response(data={"backup": base64.b64encode(backup).decode()})
 
@@ -102,10 +115,12 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
             "a certificate with this name already exists: delete and purge it first",
             details=store.DELETED if existing.deleted else None,
         )
+    if await view.get(f"{store.PURGED}/{backup.managed.id}") is not None:
+        raise Conflict("the certificate is still being purged: retry in a minute")
     for number, private in backup.keys.items():
         store.save_key(view, backup.managed, number, private, backup.managed.policy.key_type)
-    store.save(view, backup.name, None, backup.managed)
-    return Response(data=version_to_response(backup.name, backup.managed, backup.managed.latest, await rules(view)))
+    await store.save(view, backup.name, None, backup.managed)
+    return Response(data=certificate_to_response(backup.name, backup.managed, await rules(view)))
 
 
 async def _load(ctx: HandlerContext, view: StorageView) -> ManagedCertificate:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import msgspec
 import structlog
+from cryptography import x509
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
-from holdfast.core.plugin.bad_records import isolated
-from holdfast.core.plugin.helpers.crypto.hsm import Hsm
-from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of, mark_for_destruction
+from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import effects
+from holdfast.engines.pki.encoding import serial_key
 from holdfast.engines.pki.managed import hsm_keys, store
 from holdfast.engines.pki.managed.model import RETRY_DELAY, ManagedCertificate
 from holdfast.engines.pki.managed.policy_issuance import issue_version, new_key
@@ -24,19 +25,24 @@ async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: Periodi
 
     Handling one certificate per transaction keeps write conflicts rare. `hsm_keys.renew_version` describes `planned`.
     """
-    hours = sorted(int(hour.rstrip("/")) for hour in await view.list(store.DUE, limit=10_000))
-    for hour in (hour for hour in hours if hour <= store.hour_of(context.now)):
-        async for name in scan(view, f"{store.DUE}/{hour}"):
-            async with isolated(view):
-                managed = await store.find(view, name)
-                if managed is None or managed.due is None or managed.due > context.now:
-                    continue
-                if managed.purged is not None:
-                    store.remove(view, name, managed)
-                    context.audit(effects.PURGE, {"name": name})
-                else:
-                    await _renew(hsm, planned, context, view, name, managed)
-                return True
+
+    async def handle(entry: str, name: str) -> bool:
+        managed = await store.find(view, name)
+        due = None if managed is None else managed.due
+        if correct_entry(view, entry, due):
+            return True
+        if managed is None or due is None or due > context.now:
+            return False
+        if managed.purged is not None:
+            await store.remove(view, name, managed)
+            context.audit(effects.PURGE, {"name": name})
+        elif not await store.move_versions(view, name, managed):
+            await _renew(hsm, planned, context, view, name, managed)
+        return True
+
+    async for entry, name in due_entries(view, store.DUE, context.now):
+        if await context.attempt(f"managed/certificates/{name}", handle, entry, name):
+            return True
     return False
 
 
@@ -58,7 +64,8 @@ async def _renew(
         options=context.options,
         compute=context.compute,
     )
-    current, policy = before.versions[before.latest], before.policy
+    current = before.current
+    policy = before.policy
     private = b""
     try:
         exportable = False
@@ -67,22 +74,27 @@ async def _renew(
             if version is None:
                 return
         else:
-            reused = await store.key_of(view, before, before.latest) if policy.reuse_key else None
+            reused = await store.key_of(view, before, before.latest) if before.reuses_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
             version = await issue_version(ctx, view, before, private, current.tags)
         if version.not_after <= current.not_after:
+            # Nobody receives this certificate, so hourly retries must not fill the mount with them.
+            view.delete(f"certs/{serial_key(x509.load_der_x509_certificate(version.certificate).serial_number)}")
+            if version.hsm and version.hsm not in before.hsm_keys:
+                mark_for_destruction(view, f"{label_of(before.id)}:{version.hsm.hex()}")
             raise FailedPrecondition(
-                "a renewed certificate would not expire later than the current one: renew the issuer"
+                "a renewed certificate would not expire later than the current one: renew the issuer, or allow a"
+                " longer lifetime in the policy and its role"
             )
         managed = before.with_version(msgspec.structs.replace(version, exportable=exportable))
     except (InvalidArgument, FailedPrecondition, Unavailable, Unimplemented) as error:
         log.warning("certificate_renewal_failed", problem=error.reason)
         failed = msgspec.structs.replace(before, failed=error.message, again_at=context.now + RETRY_DELAY)
-        store.save(view, name, before, failed)
+        await store.save(view, name, before, failed)
         return
     if private:
         store.save_key(view, managed, managed.latest, private, policy.key_type)
-    store.save(view, name, before, managed)
+    await store.save(view, name, before, managed)
     context.audit(effects.RENEW, {"name": name})
     if before.role:
         context.audit(effects.ISSUE, {"role": before.role})

@@ -2,21 +2,32 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from collections.abc import AsyncIterator
 
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.helpers import compatibility, version_ids
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
+from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.inventory import StoredObjects
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import records
-from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Policy
+from holdfast.engines.pki.managed.model import EarlierVersion, ManagedCertificate, Pending, Policy, Version
 from holdfast.engines.pki.records import Key
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
 
 FOLDER, KEYS, DUE = "managed", "managed-keys", "managed-due"
+VERSIONS = "managed-versions"
+MOVING = "managed-moving"
+PURGED = "managed-purged"
+
+PAGE = 500
+_PAGE_BYTES = 512 * 1024
+"""How many versions one write moves or deletes, and the size from which it moves no more."""
 
 DELETED = {"kind": "certificate_deleted"}
 DISABLED = {"kind": "version_disabled"}
@@ -44,10 +55,80 @@ async def load_for_create(ctx: HandlerContext, view: StorageView) -> ManagedCert
     return managed
 
 
-def save(view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate) -> None:
+async def load_version(view: StorageView, managed: ManagedCertificate, text: str) -> tuple[int, Version]:
+    """Return the number and content of the version that an id, a number or "latest" names. Raise NotFound."""
+    number = version_ids.number_of(managed.id, managed.numbers, managed.latest, text)
+    if number in managed.versions:
+        return number, managed.versions[number].pinned(managed.policy)
+    earlier = await records.find(view, _version_path(managed, number), EarlierVersion)
+    if earlier is None:
+        raise MissingRecord("a version of a managed certificate is missing")
+    return number, earlier.version
+
+
+async def scan_versions(
+    view: StorageView, managed: ManagedCertificate, after: int = 0, limit: int | None = None
+) -> AsyncIterator[tuple[int, Version]]:
+    """Yield the versions that follow the number `after`, oldest first."""
+    async for number in paced([str(number) for number in managed.numbers[max(after, 0) :][:limit]]):
+        yield await load_version(view, managed, number)
+
+
+async def save(view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate) -> None:
     """Store a changed certificate, and reschedule its renewal or purge."""
+    if page := await _movable_versions(view, after):
+        if len(page) == len(after.versions) - 1:
+            await _copy_versions(view, after, page)
+            after = _without_versions(after, page)
+        else:
+            view.put(f"{MOVING}/{name}", b"")
     records.save(view, f"{FOLDER}/{name}", after)
     _schedule(view, name, before, after)
+
+
+async def move_versions(view: StorageView, name: str, managed: ManagedCertificate) -> bool:
+    """Take one step in moving earlier versions to their own records, and return whether any was needed.
+
+    One step copies a page and the next removes it from the certificate's record, which may fill a batch by itself.
+    """
+    page = await _movable_versions(view, managed)
+    if page and not await _copy_versions(view, managed, page):
+        records.save(view, f"{FOLDER}/{name}", _without_versions(managed, page))
+    return bool(page)
+
+
+async def _movable_versions(view: StorageView, managed: ManagedCertificate) -> dict[int, Version]:
+    page: dict[int, Version] = {}
+    if not compatibility.separates_certificate_versions(await view.feature_level()):
+        return page
+    size = 0
+    for number in sorted(managed.versions.keys() - {managed.latest})[:PAGE]:
+        page[number] = managed.versions[number].pinned(managed.policy)
+        size += len(msgspec.msgpack.encode(page[number]))
+        if size >= _PAGE_BYTES:
+            break
+    return page
+
+
+async def _copy_versions(view: StorageView, managed: ManagedCertificate, page: dict[int, Version]) -> bool:
+    """Write the versions whose own record is missing or outdated, and return whether there were any."""
+    has_written = False
+    for number, version in page.items():
+        record = msgspec.msgpack.encode(EarlierVersion(version=version))
+        if await view.get(_version_path(managed, number)) != record:
+            view.put(_version_path(managed, number), record)
+            has_written = True
+    return has_written
+
+
+def _without_versions(managed: ManagedCertificate, page: dict[int, Version]) -> ManagedCertificate:
+    versions = {number: version for number, version in managed.versions.items() if number not in page}
+    hsm_keys = {*managed.moved_hsm_keys, *(version.hsm for version in page.values() if version.hsm)}
+    return msgspec.structs.replace(managed, versions=versions, moved_hsm_keys=tuple(sorted(hsm_keys)))
+
+
+def _version_path(managed: ManagedCertificate, number: int) -> str:
+    return f"{VERSIONS}/{managed.id}/{number}"
 
 
 def save_key(view: StorageView, managed: ManagedCertificate, number: int, private: bytes, kind: str) -> None:
@@ -57,7 +138,7 @@ def save_key(view: StorageView, managed: ManagedCertificate, number: int, privat
 
 async def key_of(view: StorageView, managed: ManagedCertificate, number: int) -> bytes:
     """Return a version's PKCS #8 key. Raise NotFound if it is missing, or FailedPrecondition if it is in the HSM."""
-    if number in managed.versions and managed.versions[number].hsm:
+    if number and (await load_version(view, managed, str(number)))[1].hsm:
         raise FailedPrecondition("the certificate's key is in the HSM and cannot be exported")
     key = await records.find(view, f"{KEYS}/{managed.id}/{number}", Key)
     if key is None:
@@ -84,7 +165,7 @@ def pending_to_response(name: str, pending: Pending) -> dict[str, str]:
 def discard_pending_hsm_key(view: StorageView, managed: ManagedCertificate) -> None:
     """Schedule the HSM key of an abandoned pending request for destruction, unless a version uses it."""
     key_id = managed.pending.hsm if managed.pending else b""
-    if key_id and all(version.hsm != key_id for version in managed.versions.values()):
+    if key_id and key_id not in managed.hsm_keys:
         mark_for_destruction(view, f"{label_of(managed.id)}:{key_id.hex()}")
 
 
@@ -94,35 +175,34 @@ def drop_pending(view: StorageView, managed: ManagedCertificate) -> ManagedCerti
     return msgspec.structs.replace(managed, pending=None)
 
 
-def remove(view: StorageView, name: str, managed: ManagedCertificate) -> None:
-    """Permanently delete a certificate and its keys."""
+async def remove(view: StorageView, name: str, managed: ManagedCertificate) -> None:
+    """Permanently delete a certificate. If it has many versions, they and their keys follow in the background."""
     view.delete(f"{FOLDER}/{name}")
-    for number in (0, *managed.versions):
-        view.delete(f"{KEYS}/{managed.id}/{number}")
-    if any(version.hsm for version in managed.versions.values()) or (managed.pending and managed.pending.hsm):
+    is_separated = compatibility.separates_certificate_versions(await view.feature_level())
+    if is_separated and managed.latest > PAGE:
+        view.put(f"{PURGED}/{managed.id}", b"")
+    else:
+        for number in (0, *managed.numbers):
+            view.delete(f"{KEYS}/{managed.id}/{number}")
+            if is_separated:
+                view.delete(_version_path(managed, number))
+    if managed.hsm_keys or (managed.pending and managed.pending.hsm):
         mark_for_destruction(view, label_of(managed.id))
     _schedule(view, name, managed, None)
-
-
-def hour_of(moment: datetime) -> int:
-    """Return the number of whole hours since the Unix epoch."""
-    return int(moment.timestamp()) // 3600
 
 
 def _schedule(
     view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate | None
 ) -> None:
-    old_hour, new_hour = (managed and managed.due and hour_of(managed.due) for managed in (before, after))
-    if old_hour == new_hour:
-        return
-    if old_hour:
-        view.delete(f"{DUE}/{old_hour}/{name}")
-    if new_hour:
-        view.put(f"{DUE}/{new_hour}/{name}", b"")
+    old, new = (entry_at(DUE, managed.due, name) if managed and managed.due else "" for managed in (before, after))
+    if old:
+        view.delete(old)
+    if new:
+        view.put(new, b"")
 
 
 def _hsm_keys(managed: ManagedCertificate) -> list[HsmKey]:
-    return [HsmKey(label_of(managed.id), version.hsm) for version in managed.versions.values() if version.hsm]
+    return [HsmKey(label_of(managed.id), key_id) for key_id in sorted(managed.hsm_keys)]
 
 
 MANAGED_CERTIFICATES = StoredObjects(

@@ -124,7 +124,7 @@ async def test_certificates_that_need_attention_are_counted() -> None:
     assert await counts(40) == [1, 0, 0]
     txn, view = await rig.open_mount("pki/")
     before = await store.find(view, "automatic")
-    store.save(view, "automatic", before, msgspec.structs.replace(before, failed="the role was deleted"))
+    await store.save(view, "automatic", before, msgspec.structs.replace(before, failed="the role was deleted"))
     await rig.commit(txn)
     assert await counts(0) == [2, 0, 1]
     assert await counts(40) == [1, 2, 1]
