@@ -11,6 +11,9 @@ const REASONS = {
   expiring: { tone: "warning", label: "Expiring" },
   fallback: { tone: "danger", label: "Fallback in use" },
   restored: { tone: "danger", label: "Not repaired after a restore" },
+  skipped: { tone: "danger", label: "Skipped after a failure" },
+  near_limit: { tone: "warning", label: "Near its version limit" },
+  name_conflict: { tone: "warning", label: "Name conflict" },
   unchecked: { tone: "warning", label: "Not checked" },
 } as const;
 
