@@ -128,7 +128,7 @@ class RetainedSecret:
             await copy_erasure(lambda path: self.retained.value(self.mount + path), planned, self.name)
             after = records.decode_secret(await planned.get(META + self.name))
             await index_deadline(planned, self.name, present, after)
-            if present is not None and _destroys_versions(plan, present, now) and await is_protected_vault(view):
+            if present is not None and _destroys_versions(plan, present, after, now) and await is_protected_vault(view):
                 raise records.purge_protected()
         plan.writes = {self.mount + path: value for path, value in plan.writes.items()}
         return plan
@@ -231,9 +231,10 @@ def belongs_to_a_secret(path: str, owners: set[str], *, deleted: bool) -> bool:
     return folder in ("meta", "versions", "accessed", records.PURGE, RETAINED) or DEADLINES.owns(path)
 
 
-def _destroys_versions(plan: Plan, secret: Secret, now: datetime) -> bool:
+def _destroys_versions(plan: Plan, secret: Secret, after: Secret | None, now: datetime) -> bool:
     paths = (records.version_data_key(secret, number) for number in secret.stored_versions())
-    return not secret.gone(now) and any(plan.writes.get(path, b"") is None for path in paths)
+    is_purged = after is not None and after.gone(now)
+    return not secret.gone(now) and (is_purged or any(plan.writes.get(path, b"") is None for path in paths))
 
 
 def _modified(secret: Secret) -> datetime:

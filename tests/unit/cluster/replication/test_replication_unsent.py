@@ -580,3 +580,28 @@ async def test_reapplied_secrets_update_the_primarys_own_deadline_index(monkeypa
     assert (await sites.listed()).keys() == {"secret/new", "secret/renewed"}
     await sites.unsent.apply()
     assert await indexed_names(sites.paris) == ["new"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "path", "data"),
+    [
+        ("delete", "shop/kv/metadata/x", {}),
+        ("delete", "shop/kv/metadata/x", {"recovery_window": 1}),
+        ("update", "shop/kv/destroy/x", {"versions": [1]}),
+        ("update", "shop/kv/config", {"max_versions": 1}),
+        ("delete", "shop/sys/mounts/kv", {}),
+        ("delete", "sys/namespaces/shop", {}),
+    ],
+)
+async def test_forced_change_respects_an_azure_vault(operation: str, path: str, data: dict[str, Any]) -> None:
+    sites = await Failover.start()
+    await sites.london.ask("update", "sys/namespaces/shop")
+    await sites.london.ask("update", "shop/sys/mounts/kv", KV2)
+    await put(sites.london, "shop/kv/x", "1")
+    await sites.promote()
+    await sites.london.ask(operation, path, data)
+    settings = {"azure_vault": True, "purge_protection": True, "recovery_window": "7d"}
+    await sites.paris.ask("update", "shop/kv/config", settings)
+    await sites.unsent.apply(force=True)
+    assert await get(sites.paris, "shop/kv/x") == "1"
+    assert (await sites.paris.ask("read", "shop/kv/config"))["azure_vault"]
