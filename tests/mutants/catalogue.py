@@ -1,6 +1,7 @@
 """All mutants."""
 
 from mutants import (
+    azure_guarantees,
     azure_vaults,
     batched_reads,
     clients,
@@ -62,6 +63,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *workers.MUTANTS,
     *remote_writes.MUTANTS,
     *engines.MUTANTS,
+    *azure_guarantees.MUTANTS,
     *restores.MUTANTS,
     *revocations.MUTANTS,
     *azure_vaults.MUTANTS,

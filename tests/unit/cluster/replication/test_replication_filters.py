@@ -405,3 +405,15 @@ async def test_tables_have_a_lower_limit_while_a_filter_is_set() -> None:
             await both.london.ask("update", "sys/namespaces/d")
             with pytest.raises(FailedPrecondition, match="with paths filters can have at most 3"):
                 await both.set_filter("kv")
+
+
+@virtual
+async def test_secondary_cannot_remove_a_protected_vault_that_it_does_not_receive() -> None:
+    async with sites() as both:
+        settings = {"azure_vault": True, "purge_protection": True, "recovery_window": "7d"}
+        await both.london.ask("update", "c/kv/config", settings)
+        for excluded, removal in (("c/kv", "c/sys/mounts/kv"), ("c/kv", "sys/namespaces/c"), ("c", "sys/namespaces/c")):
+            await both.set_filter(excluded)
+            with pytest.raises(FailedPrecondition, match="paths filter"):
+                await both.rome.ask("delete", removal)
+            await both.london.ask("read", "c/kv/data/x")

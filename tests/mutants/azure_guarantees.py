@@ -1,0 +1,80 @@
+"""Bugs in the guarantees of an Azure vault."""
+
+from mutants.edit import Edit
+from mutants.mutant import Mutant
+
+_SWEEP = ("tests/property/gateways/test_vault_guarantees.py::test_guarantees_hold_on_the_routes_of_an_object",)
+_CONFLICTS = "tests/unit/engines/transit/test_engines_transit_name_conflicts.py"
+
+
+def _test(name: str) -> tuple[str, ...]:
+    return (f"tests/unit/gateways/azure/test_azure_guarantees.py::test_{name}",)
+
+
+MUTANTS = (
+    Mutant(
+        "azure_mount_setting_is_lifted",
+        "an officer turns the guarantees off",
+        Edit(
+            "core/plugin/helpers/azure_vault.py",
+            "change_settings",
+            "before.azure_vault and not after.azure_vault",
+            "False",
+        ),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_is_unmounted",
+        "disabling a mount destroys protected objects",
+        Edit("core/plugin/helpers/azure_vault.py", "change_settings", "after.purge_protection", "False"),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_drops_versions",
+        "max_versions destroys a protected version",
+        Edit("engines/kv/secret.py", "Secret.with_version", "mount.azure_vault", "False"),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_destroys_without_purge_right",
+        "a version is destroyed without the purge right",
+        Edit("engines/kv/recovery.py", "check_may_destroy", "not await _may_purge(ctx)", "False"),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_shortens_retention",
+        "a deletion chooses a shorter retention",
+        Edit("engines/kv/recovery.py", "delete_secret", "mount.azure_vault", "False"),
+        _test("delete_cannot_choose_a_shorter_retention"),
+    ),
+    Mutant(
+        "azure_mount_exports_keys",
+        "a key becomes exportable",
+        Edit("engines/transit/store.py", "save", "_ways_out(after) - _ways_out(kept)", "False"),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_deletes_keys_at_once",
+        "Vault's API deletes a key permanently",
+        Edit("engines/transit/soft_delete.py", "remove_or_retain", "(await rules(view)).azure_vault", "False"),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_trims_without_purge_right",
+        "a key is trimmed without the purge right",
+        Edit("engines/transit/soft_delete.py", "check_may_destroy", "(await rules(view)).azure_vault", "False"),
+        _SWEEP,
+    ),
+    Mutant(
+        "azure_mount_purges_earlier_deletions",
+        "an object that was deleted before the protection is purged",
+        Edit("core/plugin/helpers/soft_delete.py", "Rules.protects", "self.azure_vault", "False"),
+        _test("protection_covers_an_earlier_deletion_until_its_retention_ends"),
+    ),
+    Mutant(
+        "azure_mount_renames_without_sudo",
+        "a key is moved out of the reach of its policies",
+        Edit("engines/transit/name_conflicts.py", "check_repair", "not ctx.caller.sudo", "False"),
+        (f"{_CONFLICTS}::test_rename_needs_sudo_a_free_name_and_a_conflict",),
+    ),
+)
