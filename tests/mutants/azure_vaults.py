@@ -16,8 +16,8 @@ MUTANTS = (
         Edit(
             "client/cli/azure_vault/plan.py",
             "_plan_networks",
-            "for mount in state.mounts: ...",
-            "for mount in state.mounts[:1]: ...",
+            "_write_rule(state, mount, cidrs, 'enforced')",
+            "_write_rule(state, state.mounts[0], cidrs, 'enforced')",
         ),
         ("tests/unit/server/test_azure_vault_plans.py::test_excluded_operator_suspends_and_restores_the_rules",),
     ),
