@@ -115,6 +115,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("unready nodes", _DEPLOYMENT),
         Change("drivers, plugins and HSMs", _CLIENTS),
         Change("member checks", _DEPLOYMENT),
+        Change("periodic tokens in a rollback", _CLIENTS),
         Change("deleted transit keys", _CLIENTS),
     ),
     "0.4.0": (

@@ -112,6 +112,7 @@ migration:
   rollback of changed fields: integration/server/rollback/test_rollback_aged.py::test_changed_fields_are_merged_into_vaults_object
   rollback: integration/server/rollback/test_rollback_round_trip.py
   rollback of machine credentials and leases: integration/server/rollback/test_rollback_records.py
+  rollback of renewed tokens and leases: integration/server/rollback/test_rollback_lifetimes.py
   Vault's configuration files: integration/server/test_vault_config_startup.py
 clients:
   CLI: integration/client/cli/test_cli_commands.py

@@ -104,7 +104,7 @@ def rollback(app: App, /, file: str, **flags: Any) -> None:
     \b
     Examples:
       holdfast migrate rollback -offline final.hfsnap
-      holdfast migrate rollback -recovery-mode -vault-backup=final.snap final.hfsnap
+      holdfast migrate rollback -recovery-mode -vault-backup=vault-data.tgz final.hfsnap
       holdfast migrate rollback -dry-run final.hfsnap
       holdfast migrate rollback -target=https://vault-1.example:8200 final.hfsnap
       holdfast migrate rollback -empty -seal-config=/etc/holdfast/node.yaml final.hfsnap
