@@ -220,7 +220,7 @@ async def _pending(vault: Vault, name: str, *, merges: bool) -> AzureResponse:
 async def _list(vault: Vault, *, deleted: bool) -> AzureResponse:
     limit = vault.asked.page_size()
     data = {"after": vault.after() or None, "limit": limit, "deleted": deleted}
-    if vault.asked.query.get("includePending", "").lower() == "true":
+    if vault.asked.includes_pending():
         data["pending"] = True
     response = await list_or_empty(vault, f"{vault.places.certificates}/managed/certificates", data)
     names = response["keys"]

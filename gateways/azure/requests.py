@@ -60,6 +60,10 @@ class AzureRequest(msgspec.Struct, frozen=True, kw_only=True):
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
             raise InvalidArgument("the request's body must be a JSON object in UTF-8", field="body") from None
 
+    def includes_pending(self) -> bool:
+        """Return whether a list should include the certificates that await their first version."""
+        return self.query.get("includepending", "").lower() == "true"
+
     def page_size(self) -> int:
         """Return the requested page size."""
         text = self.query.get("maxresults", str(PAGE_SIZE))

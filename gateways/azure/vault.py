@@ -74,6 +74,7 @@ class Vault:
         """
         query = f"api-version={quote(self.asked.query['api-version'])}&maxresults={self.asked.page_size()}"
         query += (f"&{PART}={part}" if part else "") + (f"&$skiptoken={encode_page_token(last)}" if last else "")
+        query += "&includePending=true" if self.asked.includes_pending() else ""
         more = f"{self.url(*self.asked.path)}?{query}" if last or part else None
         return AzureResponse(200, {"value": list(items), "nextLink": more})
 

@@ -193,3 +193,12 @@ def test_policies_contacts_and_issuers_are_stored(certificates):
     assert x509.load_der_x509_certificate(bytes(made.cer)).issuer.rfc4514_string() == "CN=Root"
     assert [one.name for one in certificates.list_properties_of_issuers()] == ["house"]
     assert certificates.delete_issuer("house").provider == "Holdfast"
+
+
+def test_pending_certificates_are_listed_on_every_page_only_on_request(certificates):
+    pending = {"unsigned-1", "unsigned-2"}
+    for name in pending:
+        certificates.begin_create_certificate(name, CertificatePolicy("Unknown", subject="CN=a", key_type="EC")).wait()
+    for include_pending, expected in ((True, pending), (False, set())):
+        listed = certificates.list_properties_of_certificates(include_pending=include_pending, max_page_size=1)
+        assert {item.name for item in listed} & pending == expected
