@@ -69,8 +69,19 @@ async def page_with_certificates(vault: Vault, kind: str, items: list[dict[str, 
     except (NotFound, PermissionDenied):
         return vault.page(items, "")
     names = response["keys"]
-    more = [_item(vault, kind, response["key_info"][name]) for name in names if name in response["key_info"]]
+    shown = response["key_info"].keys() - (await _hidden_secrets(vault, names) if kind == "secrets" else set())
+    more = [_item(vault, kind, response["key_info"][name]) for name in names if name in shown]
     return vault.page(items + more, *(("",) if is_last(len(names), room) else (names[-1], _PART)))
+
+
+async def _hidden_secrets(vault: Vault, names: list[str]) -> set[str]:
+    """Return the certificates for whose name a read finds a stored secret instead."""
+    data = {"details": True, "filtered": True, "deleted": False, "names": names}
+    try:
+        response = await vault.send(Operation.LIST, f"{vault.places.secrets}/metadata", data) if names else {}
+    except (NotFound, PermissionDenied):
+        return set()
+    return {secret["name"] for secret in response.get("secrets", ()) if (secret["current"] or {}).get("has_value")}
 
 
 async def versions_of_certificate(vault: Vault, kind: str, name: str) -> AzureResponse:

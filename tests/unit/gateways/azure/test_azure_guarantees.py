@@ -183,12 +183,14 @@ async def test_version_is_listed_until_its_scheduled_deletion(listing: str) -> N
     assert (await azure.ok("GET", listing))["value"] == []
 
 
-async def test_deleted_secret_does_not_hide_the_secret_of_a_certificate() -> None:
+async def test_secret_of_a_certificate_is_listed_unless_a_stored_secret_hides_it() -> None:
     azure = await protected_vault()
     await azure.ok(*CREATE["certificates"])
     await azure.store("x")
-    await azure.ok("DELETE", "/secrets/x")
-    assert await unreadable(azure) == []
+    for method, is_managed in (("PATCH", False), ("DELETE", True)):
+        await azure.ok(method, "/secrets/x", {"attributes": {"enabled": False}})
+        assert ["managed" in item for item in (await azure.ok("GET", "/secrets"))["value"]] == [is_managed]
+        assert await unreadable(azure) == []
 
 
 @pytest.mark.parametrize("kind", ["ed25519", "chacha20-poly1305", "hmac", "ml-dsa-44"])
