@@ -1,7 +1,8 @@
 """Compares the capabilities that Vault and the cluster report for tokens.
 
 A loss that a policy or an entity explains is attributed to that object and not to each token, so that it has the ID
-under which it was accepted in the rehearsal. A capability that only the cluster grants is always the token's.
+under which it was accepted in the rehearsal. So is a difference only in listing, for which an old Vault chooses
+another rule. Any other capability that only the cluster grants is the token's.
 """
 
 from __future__ import annotations
@@ -24,6 +25,9 @@ def compare_grants(comparison: Comparison, namespace: str, tokens: Mapping[str, 
     for policy, pattern in sorted(grants.lost_templates):
         lost = capabilities.describe_lost_grant(namespace + policy, pattern)
         comparison.fail(lost.kind, lost.name, lost.reason)
+    for policy, pattern, side in sorted(grants.listings):
+        problem = f'some tokens can list the folder of the rule "{pattern}" only in {side}'
+        comparison.fail("listing", namespace + policy, problem)
 
 
 class _Grants:
@@ -31,6 +35,8 @@ class _Grants:
 
     def __init__(self, comparison: Comparison, namespace: str, tokens: Mapping[str, Data]) -> None:
         self.lost_templates: set[tuple[str, str]] = set()
+        self.listings: set[tuple[str, str, str]] = set()
+        """The policies and rules whose folder can be listed on only one side, each with that side."""
         self._comparison = comparison
         self._namespace = namespace
         self._tokens = tokens
@@ -70,6 +76,12 @@ class _Grants:
             if lost := reduced & {*own, *capabilities.match_by_wildcard_value(pattern, attributes, reduced)}:
                 self.lost_templates.add((policy, pattern))
                 explained |= lost
+        remaining = {path for path in probed if source[path] != found[path]} - explained
+        if all(path.endswith("/") and capabilities.DENIED in (source[path], found[path]) for path in remaining):
+            for (policy, pattern), own in paths.items():
+                for path in remaining.intersection(own):
+                    self.listings.add((policy, pattern, "Vault" if path in reduced else "Holdfast"))
+            explained |= remaining
         return {**found, **{path: source[path] for path in explained}}
 
     def _read_attributes(self, entity_id: str | None) -> dict[str, str]:

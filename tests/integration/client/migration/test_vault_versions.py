@@ -125,6 +125,19 @@ def test_deactivation_says_that_there_is_no_rollback_before_it_asks(
     assert "deactivation_time" not in oldest.cluster.read("sys/import")
 
 
+@pytest.mark.exhaustive
+def test_difference_in_listing_names_the_rule_and_not_a_token(tmp_path: Path) -> None:
+    with vault_of(OLDEST) as vault, running_cluster(1) as running:
+        token_with(vault, "fewer", rule("kv/*", "read") + rule("kv/team/*", "list"))
+        token_with(vault, "more", rule("kv/*", "list") + rule("kv/team/*", "read"))
+        line = f"-format=json migrate vault-snapshot -verify {vault.save_snapshot(tmp_path / 'vault.snap')}"
+        report = Holdfast(running, **vault.environment).run(line, stdin="\n".join(vault.keys[:2])).json
+    assert {item["name"]: item["problem"] for item in report["verification"]["differences"]} == {
+        "fewer": 'some tokens can list the folder of the rule "kv/team/*" only in Vault',
+        "more": 'some tokens can list the folder of the rule "kv/team/*" only in Holdfast',
+    }
+
+
 def check_table(vault: Api, version: Version) -> None:
     """Compare the releases in the table with the parameters that a Vault declares."""
     served = operations(vault.call("GET", "sys/internal/specs/openapi"))
