@@ -68,8 +68,6 @@ def check_templates(client: Client, namespaces: Sequence[Namespace], counts: Cou
         counts["templates"] += len(rules)
         cases, asked = itertools.tee(_find_cases(client, namespace, probes, counts))
         for (rule, entity, _), decision in zip(cases, decide(client, (case[2] for case in asked)), strict=True):
-            if rejects_wildcards and _has_wildcard_value(rule.pattern, entity):
-                continue
             if _differs(rule, decision) and not (is_strict and _grants_through_slash(rule, entity)):
                 yield from (_describe(namespace, policy, rule, entity, decision) for policy in rules[rule])
 
