@@ -104,7 +104,7 @@ async def _renew_token(namespace: Area, ours: TokenEntry, current: dict[str, Any
     increment = max(1, ours.remaining_s(namespace.run.snapshot.runtime.now()))
     expiry = f"it expires at {current['expire_time']}"
     if ours.period_s > current["ttl"]:  # Vault would ignore the increment
-        if current["ttl"] < increment:
+        if ours.expires and parse_time(current["expire_time"]) < ours.expires:
             reason = (
                 f"{expiry}, because a renewal starts a whole period, which is more than Holdfast granted: have its"
                 " holder renew it by then, or run `vault token renew -accessor`"
