@@ -99,7 +99,9 @@ def _conclude(report: Report) -> str:
 
 
 async def _read(vault: Vault, key: str) -> str:
-    return str((await vault.read(_RAW + key) or {}).get("value") or "")
+    # By default, Vault guesses the compression from the first byte, and takes a salt that begins with "4" for LZ4.
+    compressed = "true" if key in _MOUNT_TABLES else "false"
+    return str((await vault.read(_RAW + key, compressed=compressed) or {}).get("value") or "")
 
 
 @dataclass(frozen=True)

@@ -28,6 +28,7 @@ from holdfast.server.rollback.report import Report
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
 SIGNER = ec.generate_private_key(ec.SECP256R1())
+SALT = "sys/raw/sys/token/salt"
 TOKENS = {
     "untouched": {"ttl": "24h"},
     "renewed": {"ttl": "1h"},
@@ -122,6 +123,10 @@ def recover(held: SimpleNamespace, vault: VersionedVault, backup: Path) -> None:
         held.planned = saved.store_renewals(api, backup, dry_run=True, writes=0)
         with mock.patch.object(Terms, "decode", return_value=None):
             held.planned_without_terms = saved.store_renewals(api, backup, dry_run=True)
+        salt = api.read(f"{SALT}?compressed=false")["value"]
+        api.write(SALT, value=f"4{salt}", compression_type="")
+        held.with_other_salt = saved.store_renewals(api, backup, dry_run=True)
+        api.write(SALT, value=salt, compression_type="")
         with contextlib.suppress(Unavailable):
             saved.store_renewals(api, backup, writes=0)
         held.command = saved.command(api, "-recovery-mode", f"-vault-backup={backup}")
@@ -194,6 +199,10 @@ def test_recovery_step_checks_its_preconditions(returned: SimpleNamespace) -> No
 def test_recovery_step_resumes_and_prints_no_token(returned: SimpleNamespace) -> None:
     assert (returned.command.code, returned.repeated.writes) == (3, 0), returned.command
     assert "plaintext-" not in returned.command.out + returned.command.err
+
+
+def test_recovery_step_reads_a_salt_that_looks_compressed(returned: SimpleNamespace) -> None:
+    assert not returned.with_other_salt.is_incomplete
 
 
 def test_recovery_step_needs_no_recorded_terms(returned: SimpleNamespace) -> None:
