@@ -37,8 +37,8 @@ MUTANTS = (
         Edit(
             "engines/pki/managed/model.py",
             "Version.renews_at",
-            "start + lifetime * RENEWED_AT_PERCENT / 100",
-            "self.not_after - lead",
+            "return start + lifetime * RENEWED_AT_PERCENT / 100",
+            "return self.not_after - lead",
         ),
         (_YEARS + "generated_policies_for_three_years",),
     ),
