@@ -93,6 +93,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("deleted"),
         Extension("jose"),
         Extension("recover", {"update": ["update restore/{name}"]}),
+        Extension("recover-both", {"update": ["update restore/{name}"]}),
         Extension("sealed-backup", {"read": ["read backup/{name}"]}),
         Extension("sealed-restore"),
         Extension("versions"),

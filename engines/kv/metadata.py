@@ -114,11 +114,11 @@ async def write_config(ctx: HandlerContext, view: StorageView) -> Response:
         raise FailedPrecondition("purge protection cannot be disabled, and its recovery window cannot be shortened")
     if after.purge_protection and not after.recovery_window_s:
         raise InvalidArgument("purge_protection requires a recovery_window: send both", field="recovery_window")
+    await change_settings(ctx, view, before, after)
     if after.azure_vault and after.recovery_window_s < DAYS_MIN * 86_400:
         raise InvalidArgument(
             f"an Azure vault needs a recovery_window of at least {DAYS_MIN}d", field="recovery_window"
         )
-    await change_settings(ctx, view, before, after)
     if after != before:
         view.put(CONFIG, after.encode())
     return await _settings_response(ctx, view)

@@ -56,7 +56,7 @@ EFFECTS = (
     Effect("key.set_certificate", "update keys/{name}/set-certificate"),
     Effect("key.create_csr", "update keys/{name}/csr"),
     DELETE,
-    Effect("key.recover", "update recover/{name}"),
+    Effect("key.recover", "update recover/{name}", (Via("update recover-both/{name}"),)),
     Effect(
         "key.export", "read export/{what}/{name}", (Via("read export/{what}/{name}/{version}", Check.NOT_EXCLUDED),)
     ),

@@ -232,9 +232,16 @@ _PATHS: tuple[PathSpec, ...] = (
     ),
     PathSpec(
         "recover/{name}",
-        _write_operation(recovery.recover, "Recover the deleted key.", RENAME),
+        _write_operation(recovery.recover, "Recover the deleted key.", {}),
         "Recovers a deleted key.",
         captures=_NAME,
+    ),
+    PathSpec(
+        "recover-both/{name}",
+        _write_operation(recovery.recover_both, "Recover the deleted key, and rename it or the live key.", RENAME),
+        "Keeps both a live and a deleted key that have one name.",
+        captures=_NAME,
+        sudo=True,
     ),
     RULES_PATH,
     PathSpec(

@@ -13,11 +13,11 @@ from holdfast.engines.transit.key_creation import new_id
 from holdfast.engines.transit.keyring import Key
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 
-REPAIR = "to keep both keys, write recover/<name> with rename_live or rename_deleted"
+REPAIR = "to keep both keys, write recover-both/<name> with rename_live or rename_deleted"
 
 RENAME = {
     f"rename_{state}": Text(
-        f"If a live key has the deleted key's name: a new name for the {state} key. Requires sudo.",
+        f"A new name for the {state} key.",
         pattern="([A-Za-z0-9][A-Za-z0-9_.-]{0,126})?",
         rule="up to 127 letters, digits, '_', '.' and '-'",
     )
@@ -32,22 +32,20 @@ async def inspect_deleted(_context: AttentionContext, view: StorageView, name: s
         yield Item(Subject.listed(Kind.KEY, f"keys/{name}"), Reason.NAME_CONFLICT, detail=detail)
 
 
-async def check_repair(ctx: HandlerContext, view: StorageView, live: Key | None) -> None:
-    """Raise unless a recovery has neither a conflict nor a new name, or may resolve its conflict as it asks."""
+async def check_repair(ctx: HandlerContext, view: StorageView) -> Key:
+    """Raise unless the request has a conflict to resolve, and a new name that it may use. Return the live key."""
     names = [ctx.data[parameter] for parameter in RENAME if ctx.data[parameter]]
-    if not names:
-        if live is not None:
-            raise AlreadyExists(f"another key with this name exists: {REPAIR}")
-        return
-    if len(names) > 1:
+    if len(names) != 1:
         raise InvalidArgument("send either rename_live or rename_deleted", field="rename_live")
     # Policies follow names, so a new name changes who may use the key.
-    if not ctx.caller.sudo or not await ctx.allows(Operation.UPDATE, f"keys/{names[0]}"):
-        raise PermissionDenied("permission denied: renaming needs sudo on this path, and update on keys/<new name>")
+    if not await ctx.allows(Operation.UPDATE, f"keys/{names[0]}"):
+        raise PermissionDenied("permission denied: renaming needs update on keys/<new name>")
+    live = await store.find(view, ctx.fields["name"])
     if live is None:
-        raise FailedPrecondition("no live key has this name: recover the key without renaming")
+        raise FailedPrecondition("no live key has this name: use recover/<name>")
     if await store.find(view, names[0]) is not None:
         raise AlreadyExists("a key already has the new name: choose another one")
+    return live
 
 
 async def store_renamed(ctx: HandlerContext, view: StorageView, name: str, key: Key) -> Key:

@@ -124,20 +124,29 @@ async def list_deleted(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
-    """Recover a soft-deleted key. If a live key has its name, one of the two gets a new name."""
+    """Recover a soft-deleted key."""
     name = ctx.fields["name"]
     deleted = await _load(view, name)
-    live = await store.find(view, name)
-    await check_repair(ctx, view, live)
+    if await store.find(view, name) is not None:
+        raise AlreadyExists(f"another key with this name exists: {REPAIR}")
+    _delete_records(view, name, deleted)
+    await store.reinstate(view, name, deleted.key, {})
+    return Response(data=await describe_with_rules(view, name, deleted.key, deleted.key.latest))
+
+
+async def recover_both(ctx: HandlerContext, view: StorageView) -> Response:
+    """Recover a soft-deleted key whose name a live key has. One of the two gets a new name."""
+    name = ctx.fields["name"]
+    deleted = await _load(view, name)
+    live = await check_repair(ctx, view)
     _delete_records(view, name, deleted)
     key = deleted.key
-    if live is not None and ctx.data["rename_live"]:
-        store.remove_metadata(view, name, live)
-        await store_renamed(ctx, view, ctx.data["rename_live"], live)
     if ctx.data["rename_deleted"]:
         name = ctx.data["rename_deleted"]
         key = await store_renamed(ctx, view, name, key)
     else:
+        store.remove_metadata(view, name, live)
+        await store_renamed(ctx, view, ctx.data["rename_live"], live)
         await store.reinstate(view, name, key, {})
     return Response(data=await describe_with_rules(view, name, key, key.latest))
 

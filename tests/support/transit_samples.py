@@ -134,6 +134,7 @@ TRANSIT = Conformance(
         Sample("update", "restore/paper", {"backup": _ED25519["backup"], "force": True}, rejected=AlreadyExists),
         Sample("list", "deleted", answers={"keys": ["paper"]}),
         Sample("read", "deleted/paper", answers={"purge_protection": False}),
+        Sample("update", "recover-both/paper", {"rename_live": "spare"}, rejected=FailedPrecondition),
         Sample("update", "recover/paper", answers={"version": 2}),
         Sample("delete", "versions/paper"),
         Sample("delete", "deleted/paper"),

@@ -103,8 +103,9 @@ IN_HOLDFAST = [
 NOT_PROBED = {
     *("config/recovery", "random-password", "rotators", "rotators/{name}", "validate-resource-policy"),
     *("restore", "sealed-backup/{name}", "sealed-restore"),
+    "recover-both/{name}",
 }
-"""The paths that concern no secret or key, or only backups that Vault could not read."""
+"""The paths that concern no secret or key, only backups that Vault could not read, or a state that no API creates."""
 
 
 def render(rules: Mapping[str, Sequence[str]]) -> str:

@@ -37,7 +37,7 @@ async def test_both_keys_survive_the_recovery_window_and_the_repair(parameter: s
     assert [item["reason"] for item in await attention_items(node)] == ["name_conflict"]
     with pytest.raises(AlreadyExists, match=parameter):
         await node.ask("update", "transit/recover/x")
-    await node.ask("update", "transit/recover/x", {parameter: "y"})
+    await node.ask("update", "transit/recover-both/x", {parameter: "y"})
     await node.jobs.run_periodic(WEEK_S + 1)
     assert [await hmac(node, name) for name in names] == [deleted, live]
     assert await attention_items(node) == []
@@ -56,7 +56,7 @@ async def test_deleting_the_live_key_restarts_the_recovery_window() -> None:
 async def test_renamed_key_shares_no_material_with_its_backup() -> None:
     node, _, live = await conflict(protected=False)
     backup = await node.ask("read", "transit/sealed-backup/x")
-    await node.ask("update", "transit/recover/x", {"rename_live": "y"})
+    await node.ask("update", "transit/recover-both/x", {"rename_live": "y"})
     for _ in range(2):
         await node.ask("delete", "transit/versions/x")
         await node.ask("delete", "transit/deleted/x")
@@ -66,13 +66,13 @@ async def test_renamed_key_shares_no_material_with_its_backup() -> None:
 
 async def test_rename_needs_sudo_a_free_name_and_a_conflict() -> None:
     node, _, _ = await conflict()
-    request = "update", "transit/recover/x", {"rename_deleted": "y"}
-    for rules in ({"transit/*": ["update"]}, {"transit/recover/x": ["update", "sudo"]}):
-        with pytest.raises(PermissionDenied, match="renaming needs"):
+    request = "update", "transit/recover-both/x", {"rename_deleted": "y"}
+    for rules in ({"transit/*": ["update"]}, {"transit/recover-both/x": ["update", "sudo"]}):
+        with pytest.raises(PermissionDenied):
             await node.ask(*request, token=await Azure(node).token(rules))
     for operation in ("update", "delete"):
         await node.ask(operation, "transit/versions/y")
         with pytest.raises(AlreadyExists):
             await node.ask(*request)
     with pytest.raises(FailedPrecondition, match="no live key"):
-        await node.ask("update", "transit/recover/y", {"rename_deleted": "z"})
+        await node.ask("update", "transit/recover-both/y", {"rename_deleted": "z"})
