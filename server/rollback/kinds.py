@@ -7,6 +7,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from holdfast.common.content_digest import changed_fields
 from holdfast.common.migration import kinds as catalog
 from holdfast.core.mounts import table
 from holdfast.server.rollback import plugins
@@ -28,7 +29,9 @@ def _stored(*names: str, record: str = "", **renamed: str) -> Credentials:
             )
             area.add(Severity.FAILED, "root credentials", path, reason)
         attributes = {**{name: name for name in names}, **renamed}
-        return {name: _spell(name, stored[at]) for name, at in attributes.items() if stored.get(at)}
+        empty = {name: {} if name == "provider_config" else "" for name in attributes}
+        cleared = {name: empty[name] for name in changed_fields(area.imported_detail(path) or "{}", empty)}
+        return cleared | {name: _spell(name, stored[at]) for name, at in attributes.items() if stored.get(at)}
 
     return credentials
 
@@ -52,7 +55,10 @@ def _flatten_connection(read: Data) -> Data:
 
 async def _connection_secrets(area: Area, path: str) -> Data:
     common = _stored("connection_url", "password", "tls_certificate_key", "private_key")
-    return await plugins.secret_details(area, path) | await common(area, path)
+    secrets = await common(area, path)
+    if (await area.record(path)).get("binary"):  # a plugin's record has them among its details
+        secrets = {name: value for name, value in secrets.items() if value}
+    return await plugins.secret_details(area, path) | secrets
 
 
 async def has_known_connection(area: Area, path: str) -> bool:

@@ -34,6 +34,8 @@ QUICK_COUNT = 2
 """How many parameters of each file the quick comparison draws."""
 
 _NOT_ROLLED_BACK = ("cubbyhole/", "sys/config/", "sys/quotas/config", "sys/internal/", "sys/rotate/", "sys/storage/")
+_NOT_COPIED = frozenset({"running_plugin_version", "issuer", "keys"})
+"""What each product has or formats by itself."""
 _CREDENTIAL = re.compile(r"(secret|secret_key|pass|password|jwt|keytab|tls_?key)$", re.IGNORECASE)
 _KEY_CREATION = re.compile(r'("creation_time":")([^"]+)')
 """Holdfast stores the creation time of a transit key version in microseconds, and Vault in nanoseconds."""
@@ -76,6 +78,26 @@ def compare_imported(
         if roll_back:
             Holdfast(running)("migrate deactivate -yes")
             _compare_rolled_back(vault, SavedCluster.of(running, vault.directory / "final.hfsnap"), subjects)
+            changed = [
+                read for read, (path, body) in writer.opposites.items() if cluster.request("POST", path, body).ok
+            ]
+            _compare_changed(vault, cluster, SavedCluster.of(running, vault.directory / "changed.hfsnap"), changed)
+
+
+def _compare_changed(vault: RaftVault, cluster: Api, saved: SavedCluster, paths: Sequence[str]) -> None:
+    """Each parameter that Holdfast has set or cleared must reach the original Vault, without a question."""
+    assert len(paths) > 20
+    problems: list[object] = list(saved.run(vault, dry_run=True).unaccepted)
+    findings = saved.run(vault).findings
+    problems += [item for item in findings if item.severity not in ("note", "not_carried") or "stays so" in item.reason]
+    for path in (path for path in paths if not path.startswith(_NOT_ROLLED_BACK)):
+        ours, theirs = (api.request("GET", path).json().get("data") or {} for api in (cluster, vault))
+        names = {name for name in ours.keys() & theirs.keys() if not _ASSIGNED.fullmatch(name)} - _NOT_COPIED
+        for name in (name for name in names if f"token_{name}" not in ours):
+            if not is_same(ours[name], theirs[name]):
+                problems.append(f"{path}: {name} is {ours[name]!s:.100}, and {theirs[name]!s:.100} in Vault")
+    if problems:
+        pytest.fail("\n".join(map(str, problems)), pytrace=False)
 
 
 def _compare_rolled_back(vault: RaftVault, saved: SavedCluster, subjects: dict[str, str]) -> None:
@@ -147,6 +169,8 @@ class SampleWriter:
 
     def __init__(self, vault: Api) -> None:
         self._vault = vault
+        self.opposites: dict[str, tuple[str, Json]] = {}
+        """By read path, the write that clears what was set, or sets what was cleared."""
         self._numbers = itertools.count()
         self._shared: dict[tuple[str, tuple[str, ...], str], str] = {}
 
@@ -155,6 +179,7 @@ class SampleWriter:
     ) -> Iterator[tuple[str, str]]:
         """Set a parameter in one object, and set and clear it in another. Yield each read path and its description."""
         setting, _, clearing = sample_writes(own, name, schema)
+        opposites = {}
         for action in ("set", "cleared"):
             below = own.path or path.removeprefix(f"{cases.mount}/")
             if below.endswith(f"/{NAME}") and not (own.keep or own.read):
@@ -168,7 +193,11 @@ class SampleWriter:
             response = self._vault.request("POST", f"{mount}/{below}", setting)
             assert response.ok or cases.mount in BUILT_IN, f"Vault rejects {name} at {path}: {response.text}"
             if response.ok and (action == "set" or self._vault.request("POST", f"{mount}/{below}", clearing).ok):
-                yield f"{mount}/{own.read or below}", f"{name} {action}"
+                read = f"{mount}/{own.read or below}"
+                opposites[read] = f"{mount}/{below}", clearing if action == "set" else setting
+                if action == "cleared":  # Vault cannot clear every parameter
+                    self.opposites |= opposites
+                yield read, f"{name} {action}"
 
     def mount(self, cases: MountCases) -> str:
         """Return a new mount with the setup of its cases, or the built-in one."""

@@ -127,6 +127,12 @@ def test_each_node_reaches_each_system(site: SimpleNamespace) -> None:
     assert not [secret for secret in (PASSWORD, WRONG) if secret in site.ended.out + site.ended.err]
 
 
+def test_comparison_needs_no_plugin_files_and_no_external_system(site: SimpleNamespace) -> None:
+    assert {item["name"] for item in site.ended.json["findings"]} <= site.outcomes.keys()
+    assert {item["kind"] for item in site.ended.json["findings"]} == {"database", "directory", "plugin"}
+    assert site.ended.json["rollback"]["obstacle"] == ""
+
+
 def test_rejected_account_is_tried_once_across_nodes_mounts_and_urls(site: SimpleNamespace) -> None:
     for first, second in (("a/config/stale", "b/config/stale"), ("stale/config", "auth/stale/config")):
         assert site.outcomes[first] + site.outcomes[second] == ["rejected"] + ["not_tried"] * 5
@@ -193,7 +199,8 @@ def test_wrong_argument_is_rejected(site: SimpleNamespace, option: str, message:
     assert message in site.holdfast("migrate preflight", option, site.snapshot, stdin=site.keys, code=1)
 
 
-def test_skipped_targets_are_not_tried(site: SimpleNamespace) -> None:
+def test_skipped_targets_are_not_tried(site: SimpleNamespace, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.installation.has_node", lambda: False)  # the fixture has run the comparison
     options = [f"-skip={name}" for name in site.outcomes if name != "a/config/good"]
     assert "passed on 3 of 3 nodes" in site.holdfast("migrate preflight", *options, site.snapshot, stdin=site.keys)
 
