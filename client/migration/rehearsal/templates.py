@@ -68,7 +68,9 @@ def check_templates(client: Client, namespaces: Sequence[Namespace], counts: Cou
         counts["templates"] += len(rules)
         cases, asked = itertools.tee(_find_cases(client, namespace, probes, counts))
         for (rule, entity, _), decision in zip(cases, decide(client, (case[2] for case in asked)), strict=True):
-            if _differs(rule, decision) and not (is_strict and _grants_through_slash(rule, entity)):
+            if rejects_wildcards and _has_wildcard_value(rule.pattern, entity):
+                yield from (_describe_ignored(namespace.path + policy, rule, entity) for policy in rules[rule])
+            elif _differs(rule, decision) and not (is_strict and _grants_through_slash(rule, entity)):
                 yield from (_describe(namespace, policy, rule, entity, decision) for policy in rules[rule])
 
 
@@ -158,6 +160,14 @@ def _describe(namespace: Namespace, policy: str, rule: Rule, entity: Entity, dec
         f" Holdfast's reason: {decision.detail or 'the rule does not match'}."
     )
     return Finding(Severity.DIFFERENT, TEMPLATES, subject, problem, id_, fix, 1, (entity.label,))
+
+
+def _describe_ignored(policy: str, rule: Rule, entity: Entity) -> Finding:
+    """Describe a rule that only Holdfast applies. The verification sees the access that it takes away."""
+    id_ = difference_id(describe_lost_grant(policy, rule.pattern))
+    problem = f'Vault ignores the rule "{rule.pattern}" for an entity whose value has "+" or "*", but Holdfast does not'
+    fix = 'If they use this policy, change their values. In Holdfast, a wildcard only restricts, and "a+b" is a name.'
+    return Finding(Severity.DIFFERENT, TEMPLATES, f"policy {policy}", problem, id_, fix, examples=(entity.label,))
 
 
 def _read_rules(records: Records) -> dict[Rule, list[str]]:
