@@ -153,8 +153,7 @@ def returned(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
             vault.backdate_leases(folder, timedelta(hours=2))
         recover(held, vault, backup)
         vault.restart()
-        for name in ("revoked", "queued"):
-            eventually(lambda name=name: not look_up(vault, held.tokens[name]), "Vault has expired the token")
+        eventually(lambda: not look_up(vault, held.tokens["revoked"]), "Vault has expired the token")
         held.report = held.saved.run(vault)
         yield held
 
@@ -168,6 +167,7 @@ def select(held: SimpleNamespace, report: Report, severity: str, field: str = "a
 def test_tokens_and_their_certificates_survive(returned: SimpleNamespace) -> None:
     vault = returned.vault
     tokens = returned.tokens
+    eventually(lambda: not look_up(vault, tokens["queued"]), "Vault has finished the revocation")
     valid = {name for name, token in tokens.items() if look_up(vault, token)}
     assert valid == SAVED | {"untouched", "shortened"}
     eventually(lambda: is_certificate_revoked(vault, tokens["revoked"]), "the revoked token's lease has ended")
