@@ -17,11 +17,12 @@ from holdfast.auth.common.jwt_claims import Role, check_bindings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.roles import Roles
 from holdfast.auth.common.settings import Settings
-from holdfast.core.plugin import HandlerContext, Login, StorageView, Texts, TokenType
+from holdfast.core.plugin import FeatureLevel, HandlerContext, Login, StorageView, Texts, TokenType
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.proto.errors import InvalidArgument
 
 PATH = "config/bearer"
+"""Also the `role` of a login that lets this setting select one. No role has a slash in its name."""
 
 ROLES_MAX = 64
 
@@ -77,9 +78,11 @@ class BearerRoles:
 
     async def _build_config(self, ctx: HandlerContext, view: StorageView, _: BearerConfig | None) -> BearerConfig:
         names = tuple(name.lower() for name in ctx.data["roles"] or ())
-        for name in names:
+        if names:  # an earlier release could not turn it off
+            (await view.feature_level()).require(FeatureLevel.V0_6, "accepting bearer tokens")
+        for number, name in enumerate(names, 1):
             if remedy := await self._find_remedy(view, name):
-                raise InvalidArgument(f"the role {name} cannot accept bearer tokens: {remedy}", field="roles")
+                raise InvalidArgument(f"entry {number} of roles cannot accept bearer tokens: {remedy}", field="roles")
         return BearerConfig(roles=names)
 
     async def _find_remedy(self, view: StorageView, name: str) -> str:

@@ -31,7 +31,6 @@ from holdfast.auth.common.settings import Settings
 from holdfast.auth.jwt import bearer, browser, device, posted, providers, userinfo
 from holdfast.common.insecure import url_risks
 from holdfast.core.plugin import (
-    Boolean,
     FeatureLevel,
     Field,
     HandlerContext,
@@ -92,12 +91,7 @@ _EXPLAIN: Mapping[str, Field] = {
         "Access token with which the azure provider fetches the groups.", bytes_max=PEM_BYTES_MAX, secret=True
     ),
 }
-_IS_BEARER = Boolean("Log in as the Azure Key Vault API does: config/bearer selects the role.", default=False)
-_LOGIN = {
-    "role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE),
-    **_EXPLAIN,
-    "bearer": _IS_BEARER,
-}
+_LOGIN = {"role": Text("Name of the role to log in with. Defaults to default_role.", refers_to=LOGIN_ROLE), **_EXPLAIN}
 
 
 class JwtMethod:
@@ -207,7 +201,7 @@ class JwtMethod:
 
     async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
         """Return the role that a login names, that its bearer token selects, or the default role."""
-        if _IS_BEARER.read(ctx.data.get("bearer") or False, "bearer"):
+        if ctx.data.get("role") == bearer.PATH:
             try:
                 return await _BEARER.select(view, ctx.data.get("jwt", "")[:PEM_BYTES_MAX])
             except LoginRejected:
@@ -239,7 +233,7 @@ class OidcMethod(JwtMethod):
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     config = await _config(view)
-    if ctx.data["bearer"]:
+    if ctx.data["role"] == bearer.PATH:
         name = await _BEARER.select(view, ctx.data["jwt"])
         return bearer.for_one_request(await _authenticate(ctx, view, config, name))
     return await _authenticate(ctx, view, config, _role_name(ctx.data["role"], config))

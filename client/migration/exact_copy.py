@@ -1,6 +1,6 @@
 """Copies a secret so that clients of the Azure API read the same strings, version IDs, attributes and tags.
 
-Versions are matched by ID, because their numbers mean nothing to those clients. Each is imported by one request.
+Versions are matched by ID, because their numbers mean nothing to those clients.
 """
 
 from __future__ import annotations
@@ -79,10 +79,10 @@ class ExactCopy:
         for number, version in enumerate(plan.missing, plan.newest + 1):
             fields = _encode({**version.attributes, "created_time": version.created, "updated_time": version.updated})
             tags = fields.pop("tags")
-            fields |= {"version": number, "version_id": version.id, **(_load(version) or {"destroyed": True})}
-            self._write(
-                "import", {"versions": [fields], "tags": tags, "max_versions": plan.max_versions or VERSIONS_MAX}
-            )
+            content: Mapping[str, Any] | None = _load(version)
+            fields |= {"version": number, "version_id": version.id, **(content or {"destroyed": True})}
+            self._write("import", {"versions": [fields], "max_versions": plan.max_versions or VERSIONS_MAX})
+            self._write("attributes", {"version": number, "tags": tags})
 
     def _find_obstacle(self, version: Version, copy: Mapping[str, Any], *, compare_value: bool) -> str:
         if any(copy[name] and version.attributes[name] is None for name in _TIMES):

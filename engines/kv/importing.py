@@ -6,7 +6,6 @@ Versions are only appended, so existing history is never rewritten. Each request
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
@@ -19,7 +18,7 @@ from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import ACTOR, Actor, caller_as_actor, imported_actors, with_actors
 from holdfast.engines.kv.contents import Content, Form, content_from_request
 from holdfast.engines.kv.data_writes import attributes_of, check_version_id
-from holdfast.engines.kv.fields import SETTINGS, TAGS, WRITE, Timestamp, settings
+from holdfast.engines.kv.fields import SETTINGS, WRITE, Timestamp, settings
 from holdfast.engines.kv.key_change import warn_of_other_keys
 from holdfast.engines.kv.records import load_for_update, new_secret, prune, read_settings, store, version_data_key
 from holdfast.engines.kv.responses import version_metadata
@@ -64,7 +63,6 @@ IMPORT: Mapping[str, Field] = {
             "updated_time": Timestamp("When the version's attributes last changed."),
         },
     ),
-    "tags": dataclasses.replace(TAGS, help="The tags of the newest version. Earlier versions retain theirs."),
     "stages": Object(
         "The version number of each stage label, replacing all labels. AWSCURRENT must be on the newest version.",
         values=Integer("A version number."),
@@ -134,8 +132,6 @@ async def import_versions(ctx: HandlerContext, view: StorageView) -> Response:
         await prune(view, ctx.fields["path"], earlier, dropped, mount, ctx.now)
     if ctx.data["stages"] is not None:
         secret = _with_stages(secret, ctx.data["stages"])
-    if ctx.data["tags"] is not None:
-        secret = secret.with_tags(secret.current, ctx.data["tags"])
     await store(ctx, view, before, _with_authors(ctx, secret))
     warnings = () if ctx.data["key"] is None else warn_of_other_keys(secret)
     return Response(data=version_metadata(secret, secret.current), warnings=warnings)

@@ -29,7 +29,7 @@ async def exchange_jwt(handle: Handle, places: AzureConfig, call: Call) -> Call:
         return call
     mount = f"auth/{places.jwt}"
     anonymous = msgspec.structs.replace(call, token="")
-    data = {"jwt": call.token, "bearer": True}
+    data = {"jwt": call.token, "role": "config/bearer"}
     try:
         response = await handle(request_of(anonymous, Operation.UPDATE, f"{mount}/login", data, needs=BEARER_LOGINS))
     except (Unauthenticated, NotFound):

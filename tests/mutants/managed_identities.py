@@ -18,7 +18,7 @@ MUTANTS = (
     Mutant(
         "managed_identities_use_the_default_role",
         "a vault accepts bearer tokens although it names no role for them",
-        Edit("gateways/azure/managed_identity.py", "exchange_jwt", "True", "False"),
+        Edit("gateways/azure/managed_identity.py", "exchange_jwt", '"config/bearer"', '""'),
         _test("restriction_applies_to_the_next_request"),
     ),
 )

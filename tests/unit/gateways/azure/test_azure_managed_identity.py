@@ -89,7 +89,7 @@ async def test_unsuitable_role_accepts_no_token(change: dict[str, Any]) -> None:
     node = await new_node()
     await node.ask("update", ROLE, change)
     assert await read(node) == 401
-    with pytest.raises(InvalidArgument, match="the role web cannot accept bearer tokens"):
+    with pytest.raises(InvalidArgument, match="entry 1 of roles cannot accept bearer tokens"):
         await node.ask("update", SETTING, {"roles": "web"})
 
 
