@@ -282,7 +282,7 @@ _SETTINGS = [
         read(f"sys/internal/ui/{name}")
         for name in ("feature-flags", "authenticated-messages", "unauthenticated-messages")
     ),
-    *(read(f"sys/{name}").compared(Comparison.STATE) for name in ("capacity", "destinations")),
+    *(read(f"sys/{name}").compared(Comparison.STATE) for name in ("azure-vault", "capacity", "destinations")),
     read("sys/replication/recipients/secret"),
 ]
 
