@@ -2,7 +2,8 @@
 
     python -m tiers.quick COMMIT [PYTEST OPTION...]
 
-Uncommitted and untracked files count as changes.
+Uncommitted and untracked files count as changes. A file's mutants add the tests that they name, and a change to the web
+UI runs `make ui-check`.
 """
 
 import subprocess
@@ -11,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
+from mutants.catalogue import MUTANTS
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -54,6 +56,11 @@ def _package_tests(source: Path) -> Iterable[Path]:
     return [*(directory / subpackage for directory in directories), *named]
 
 
+def _mutant_tests(source: Path) -> Iterable[Path]:
+    named = [test for mutant in MUTANTS if Path(mutant.edit.file) == source for test in mutant.tests]
+    return [ROOT / test.partition("::")[0] for test in named if test.startswith(_IN_PROCESS)]
+
+
 def _candidates(changed: Path) -> Iterable[Path]:
     for pattern, tests in _OTHER_TESTS.items():
         if changed.match(pattern):
@@ -62,7 +69,7 @@ def _candidates(changed: Path) -> Iterable[Path]:
         if changed.match("test_*.py"):
             return [ROOT / changed]
         return [ROOT / changed.parent]
-    return _package_tests(changed)
+    return [*_package_tests(changed), *_mutant_tests(changed)]
 
 
 def select_tests(changed: Path) -> set[str]:
@@ -81,7 +88,10 @@ def main(commit: str, *options: str) -> int:
         return 2
     if not selections:
         print(f"Nothing changed since {commit}. To test your commits, name their base: `make quick SINCE=main`.")
-    for changed in (changed for changed, tests in selections.items() if not tests):
+    of_ui = [changed for changed in selections if changed.is_relative_to("ui")]
+    if of_ui and subprocess.call(["make", "-s", "ui-check"], cwd=ROOT):
+        return 1
+    for changed in (changed for changed, tests in selections.items() if not tests and changed not in of_ui):
         print(f"No tests are selected for {changed}: run its tests yourself, or `make test`.")
     files = sorted(set().union(*selections.values()))
     if not files:

@@ -12,8 +12,8 @@ from tiers.quick import ROOT, changed_files, select_tests
     ("changed", "directories"),
     [
         ("auth/jwt/deleted.py", {"unit/auth", "property/auth"}),
-        ("cluster/raft/node.py", {"unit/cluster/raft", "property/cluster/raft"}),
-        ("core/core.py", {"unit/core", "property/core"}),
+        ("cluster/raft/new.py", {"unit/cluster/raft", "property/cluster/raft"}),
+        ("core/new.py", {"unit/core", "property/core"}),
         ("core/DESIGN.md", {"unit/project"}),
         ("tests/unit/cluster/peer/conftest.py", {"unit/cluster/peer"}),
         ("tests/unit/auth/test_deleted.py", set()),
@@ -23,6 +23,10 @@ from tiers.quick import ROOT, changed_files, select_tests
 )
 def test_changed_file_selects_mirrored_directories(changed: str, directories: set[str]) -> None:
     assert {str(Path(file).parent.relative_to("tests")) for file in select_tests(Path(changed))} == directories
+
+
+def test_changed_file_selects_the_in_process_tests_of_its_mutants() -> None:
+    assert "tests/property/gateways/test_batched_reads_equal_general.py" in select_tests(Path("core/reads/batch.py"))
 
 
 def test_changed_test_file_selects_itself() -> None:
