@@ -127,6 +127,8 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
     """Recover a soft-deleted key."""
     name = ctx.fields["name"]
     deleted = await _load(view, name)
+    if (merged := await _merge_into_live(view, name, deleted)) is not None:
+        return Response(data=await describe_with_rules(view, name, merged, merged.latest))
     if await store.find(view, name) is not None:
         raise AlreadyExists(f"another key with this name exists: {REPAIR}")
     _delete_records(view, name, deleted)
@@ -139,6 +141,9 @@ async def recover_both(ctx: HandlerContext, view: StorageView) -> Response:
     name = ctx.fields["name"]
     deleted = await _load(view, name)
     live = await check_repair(ctx, view)
+    if live.id == deleted.key.id:
+        warning = "the live and the deleted key are the same key, so it keeps its name"
+        return msgspec.structs.replace(await recover(ctx, view), warnings=(warning,))
     _delete_records(view, name, deleted)
     key = deleted.key
     if ctx.data["rename_deleted"]:
@@ -164,7 +169,8 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
             "this key cannot be purged during its recovery window: recover it and set deletion_allowed at"
             " keys/<name>/config"
         )
-    _remove(view, name, deleted)
+    if await _merge_into_live(view, name, deleted) is None:
+        _remove(view, name, deleted)
     return Response()
 
 
@@ -188,6 +194,22 @@ async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
         if handled == PURGES_PER_RUN:
             break
     return handled > 0
+
+
+async def _merge_into_live(view: StorageView, name: str, deleted: DeletedKey) -> Key | None:
+    """Merge the two records of a key that is both live and deleted, and return it. Return None for any other key.
+
+    Re-applying a change after a failover can recreate the live record, which shares the deleted one's material.
+    """
+    live = await store.find(view, name)
+    if live is None or live.id != deleted.key.id:
+        return None
+    newer = {number: version for number, version in deleted.key.versions.items() if number > live.latest}
+    versions = live.versions | newer
+    merged = msgspec.structs.replace(live, versions=versions, latest=max(versions))
+    _delete_records(view, name, deleted)
+    await store.save(view, name, live, merged, {})
+    return merged
 
 
 async def _postpone_purge(view: StorageView, name: str, deleted: DeletedKey, now: datetime) -> None:
@@ -238,10 +260,11 @@ async def _load(view: StorageView, name: str) -> DeletedKey:
 
 
 async def _find(view: StorageView, name: str) -> DeletedKey | None:
-    return await view.parsed(f"{DELETED}/{name}", _parse)
+    return await view.parsed(f"{DELETED}/{name}", decode_deleted)
 
 
-def _parse(record: bytes | None) -> DeletedKey | None:
+def decode_deleted(record: bytes | None) -> DeletedKey | None:
+    """Parse a deleted key's record. Raises BadRecord."""
     if record is None:
         return None
     try:

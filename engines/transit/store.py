@@ -54,7 +54,7 @@ class CacheConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 async def find(view: StorageView, name: str) -> Key | None:
     """Return a key, or None if it does not exist."""
-    return await view.parsed(f"{KEYS}/{name}", _parse)
+    return await view.parsed(f"{KEYS}/{name}", decode_key)
 
 
 async def load(view: StorageView, name: str, kind: str = "encryption key") -> Key:
@@ -124,7 +124,7 @@ async def save(view: StorageView, name: str, before: Key | None, after: Key, sec
     an Azure vault forbids.
     """
     kept = before if before is not None and before.id == after.id else None
-    if _ways_out(after) - _ways_out(kept) and (await rules(view)).azure_vault:
+    if ways_out(after) - ways_out(kept) and (await rules(view)).azure_vault:
         raise FailedPrecondition(
             "the keys of an Azure vault cannot be made exportable, or restored from a plaintext backup: use"
             " sealed-backup/<name>, or another transit mount"
@@ -139,7 +139,7 @@ async def reinstate(view: StorageView, name: str, key: Key, secrets: Mapping[int
     await _write(view, name, None, key, secrets)
 
 
-def _ways_out(key: Key | None) -> set[str]:
+def ways_out(key: Key | None) -> set[str]:
     """Return the enabled settings that let a key's material leave the mount."""
     return {name for name in ("exportable", "allow_plaintext_backup") if key is not None and getattr(key, name)}
 
@@ -221,7 +221,8 @@ def _versions(key: Key | None) -> set[int]:
     return set() if key is None else set(key.versions)
 
 
-def _parse(record: bytes | None) -> Key | None:
+def decode_key(record: bytes | None) -> Key | None:
+    """Parse a key's record. Raises BadRecord."""
     if record is None:
         return None
     try:

@@ -4,6 +4,7 @@ from mutants.edit import Edit
 from mutants.mutant import Mutant
 
 _SWEEP = ("tests/property/gateways/test_vault_guarantees.py::test_guarantees_hold_on_the_routes_of_an_object",)
+_UNSENT = "tests/unit/cluster/replication/test_replication_unsent.py"
 _CONFLICTS = "tests/unit/engines/transit/test_engines_transit_name_conflicts.py"
 
 
@@ -12,6 +13,12 @@ def _test(name: str) -> tuple[str, ...]:
 
 
 MUTANTS = (
+    Mutant(
+        "azure_mount_loses_keys_to_unsent_changes",
+        "a former primary's key version replaces a protected one",
+        Edit("server/replication/unsent/vault_objects.py", "keep_vault_objects", "not settings.azure_vault", "True"),
+        (f"{_UNSENT}::test_forced_change_keeps_a_protected_key_and_applies_the_rest",),
+    ),
     Mutant(
         "azure_mount_setting_is_lifted",
         "an officer turns the guarantees off",
@@ -55,7 +62,7 @@ MUTANTS = (
     Mutant(
         "azure_mount_exports_keys",
         "a key becomes exportable",
-        Edit("engines/transit/store.py", "save", "_ways_out(after) - _ways_out(kept)", "False"),
+        Edit("engines/transit/store.py", "save", "ways_out(after) - ways_out(kept)", "False"),
         _SWEEP,
     ),
     Mutant(

@@ -24,6 +24,7 @@ from holdfast.server.replication.unsent.azure_vault import keep_vault_settings
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
+from holdfast.server.replication.unsent.vault_objects import keep_vault_objects
 from holdfast.storage.transaction import Transaction
 
 Planner = Callable[[Transaction], Awaitable[Plan | None]]
@@ -193,6 +194,8 @@ class Catalog:
         plan = await planner(txn)
         if mount is not None and plan is not None:
             plan = await keep_vault_settings(plan, txn, scope, mount)
+        if mount is not None and plan is not None:
+            plan = await keep_vault_objects(plan, txn, scope, mount, self._now)
         return _require(plan, "mount", present=mount is not None)
 
     async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:

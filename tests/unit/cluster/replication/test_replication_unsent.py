@@ -605,3 +605,92 @@ async def test_forced_change_respects_an_azure_vault(operation: str, path: str, 
     await sites.unsent.apply(force=True)
     assert await get(sites.paris, "shop/kv/x") == "1"
     assert (await sites.paris.ask("read", "shop/kv/config"))["azure_vault"]
+
+
+VAULT = {"azure_vault": True, "purge_protection": True}
+VAULT_OBJECTS = {
+    "transit": ("transit/versions", "transit/deleted", {"type": "ecdsa-p256"}),
+    "pki": ("pki/managed/certificates", "pki/managed/deleted", {"subject": "CN=x", "key_type": "ec"}),
+}
+"""Each engine's paths of live and deleted objects, and the parameters of a new version."""
+
+
+async def failover_with_object(engine: str) -> Failover:
+    live, _, parameters = VAULT_OBJECTS[engine]
+    sites = await Failover.start()
+    await sites.london.ask("update", f"sys/mounts/{engine}", {"type": engine})
+    await sites.london.ask("update", f"{live}/x", parameters)
+    await sites.promote()
+    return sites
+
+
+@pytest.mark.parametrize("engine", VAULT_OBJECTS)
+@pytest.mark.parametrize("change", ["rotated in both", "created in both", "outdated", "purged", "expired"])
+async def test_forced_change_keeps_a_protected_key_and_applies_the_rest(engine: str, change: str) -> None:
+    live, deleted, parameters = VAULT_OBJECTS[engine]
+    sites = await failover_with_object(engine)
+    london, paris = sites.london, sites.paris
+    name = "new" if change == "created in both" else "x"
+    await paris.ask("update", f"{engine}/config/recovery", VAULT)
+    if change == "purged":
+        await london.ask("delete", f"{live}/x")
+        await london.ask("delete", f"{deleted}/x")
+    elif change == "expired":
+        await london.ask("delete", f"{live}/x")
+        paris.time += 91 * 86_400
+    elif change == "outdated":
+        await london.ask("update", f"{live}/x/1", {"enabled": False})
+        await paris.ask("update", f"{live}/x", parameters)
+    else:
+        await london.ask("update", f"{live}/{name}", parameters)
+        await paris.ask("update", f"{live}/{name}", parameters)
+    await london.ask("update", f"{live}/other", parameters)
+    before = dict(paris.consensus.records)
+    version = await paris.ask("read", f"{live}/{name}/latest")
+    await sites.unsent.apply(f"{engine}/", force=True)
+    assert await paris.ask("read", f"{live}/{name}/latest") == version
+    assert sum(paris.consensus.records[key] != record for key, record in before.items()) <= 1  # the mount table
+    await paris.ask("read", f"{live}/other/1")
+    assert (await sites.listed())[f"{engine}/"].endswith("blocked")
+
+
+@pytest.mark.parametrize("engine", VAULT_OBJECTS)
+async def test_new_version_and_deletion_of_a_protected_key_are_reapplied(engine: str) -> None:
+    live, deleted, parameters = VAULT_OBJECTS[engine]
+    sites = await failover_with_object(engine)
+    await sites.paris.ask("update", f"{engine}/config/recovery", VAULT)
+    await sites.london.ask("update", f"{live}/x", parameters)
+    await sites.london.ask("delete", f"{live}/x")
+    await sites.unsent.apply(force=True)
+    assert (await sites.paris.ask("read", f"{deleted}/x"))["version"] == 2
+    assert await sites.listed() == {}
+
+
+async def test_forced_change_makes_no_key_of_a_vault_exportable() -> None:
+    sites = await failover_with_object("transit")
+    await sites.london.ask("update", "transit/keys/x/config", {"exportable": True})
+    await sites.paris.ask("update", "transit/config/recovery", {"azure_vault": True})
+    await sites.unsent.apply(force=True)
+    assert not (await sites.paris.ask("read", "transit/keys/x"))["exportable"]
+
+
+@pytest.mark.parametrize(
+    "repair",
+    [
+        ("update", "transit/recover-both/x", {"rename_deleted": "y"}),
+        ("update", "transit/recover-both/x", {"rename_live": "y"}),
+        ("update", "transit/recover/x"),
+        ("delete", "transit/deleted/x"),
+    ],
+)
+async def test_key_that_is_both_live_and_deleted_keeps_its_material(repair: tuple[Any, ...]) -> None:
+    sites = await failover_with_object("transit")
+    await sites.london.ask("update", "transit/keys/x/rotate")
+    await sites.paris.ask("delete", "transit/versions/x")
+    await sites.unsent.apply()
+    await sites.paris.ask(*repair)
+    for version in (1, 2):
+        request = "update", "transit/hmac/x", {"input": "aGk=", "key_version": version}
+        assert await sites.paris.ask(*request) == await sites.london.ask(*request)
+    with pytest.raises(NotFound):
+        await sites.paris.ask("read", "transit/deleted/x")
