@@ -18,6 +18,7 @@ from holdfast.engines.kv.records import read_settings
 from holdfast.engines.kv.recovery import RECOVERABLE_S
 from holdfast.engines.pki.managed import store as certificate_store
 from holdfast.engines.transit import store as key_store
+from holdfast.engines.transit.soft_delete import decode_deleted
 from holdfast.gateways.azure.config import AzureConfig
 from holdfast.server.azure_vault.networks import VaultNetworks
 from holdfast.server.azure_vault.roles import HEADER, role_policies
@@ -78,6 +79,12 @@ class VaultReader:
         async for name in scan_tree(view, key_store.KEYS):
             if (key := await key_store.find(view, name)) is not None and key.exportable:
                 names.append(name)
+            if len(names) == _EXPORTABLE_KEYS_MAX:
+                return names
+        async for name in scan_tree(view, key_store.DELETED):
+            deleted = decode_deleted(await view.get(f"{key_store.DELETED}/{name}"))
+            if deleted is not None and deleted.key.exportable:
+                names.append(f"{name} (deleted)")
             if len(names) == _EXPORTABLE_KEYS_MAX:
                 break
         return names

@@ -195,3 +195,12 @@ async def test_reading_the_state_needs_sudo() -> None:
     await node.ask("update", "sys/policies/acl/p", {"policy": f'path "{PATH}" {{ capabilities = ["read"] }}'})
     with pytest.raises(PermissionDenied):
         await node.ask("read", PATH, token=await node.token_by("auth/token/create", {"policies": ["p"]}))
+
+
+async def test_preview_names_an_exportable_key_that_can_be_recovered() -> None:
+    operator = await new_operator()
+    await operator.enable_mounts()
+    await operator.send("azure/keys/keys/old", {"exportable": True})
+    await operator.send("azure/keys/keys/old/config", {"deletion_allowed": True})
+    await operator.send("azure/keys/versions/old", None)
+    assert any("stay so, including old" in change.description for change in await operator.plan())
