@@ -1,1 +1,1 @@
-"""Layer 5: the node's configuration, lifecycle and composition root."""
+"""Layer 6: the node's configuration, lifecycle and composition root."""
