@@ -314,9 +314,19 @@ class Keyring:
         """Return the keyed hash (HMAC-SHA-256, truncated to 16 bytes) of a request id, for the state machine."""
         return hmac.digest(self._open().request_key, material, "sha256")[:REQUEST_KEY_BYTES]
 
-    def derive_key(self, path: str) -> bytes:
-        """Return a key that depends only on a path and on the request key, so it survives rotations and restores."""
-        return hmac.digest(self._open().request_key, b"derived-key:" + path.encode(), "sha512")[:KEY_BYTES]
+    def derive_keys(self, path: str) -> list[bytes]:
+        """Return keys for a path that earlier snapshots also yield. The first encrypts, and all decrypt.
+
+        They derive from the request key, which never changes, until a secondary is revoked or the root key is rotated.
+        From then on, the first derives from a term that no former holder of the keyring knows. The keys that such a
+        holder can derive are dropped with the old terms.
+        """
+        keys = self._open()
+        sources = [keys.request_key] if not keys.oldest_token_term or 1 in keys.terms else []
+        if keys.oldest_token_term:
+            terms = sorted(keys.terms, key=lambda term: (term < keys.oldest_token_term, term))
+            sources = [*(keys.terms[term] for term in terms), *sources]
+        return [hmac.digest(source, b"derived-key:" + path.encode(), "sha512")[:KEY_BYTES] for source in sources]
 
     def close(self) -> None:
         """Drop the keys and the ciphers. Idempotent."""

@@ -344,9 +344,9 @@ class Transaction:
         """Return the encrypted storage key of a path. Retain it no longer than a cached value."""
         return self._key(path)
 
-    def derive_key(self, path: str) -> bytes:
-        """Return the same secret key for a path throughout the cluster's life (`Keyring.derive_key`)."""
-        return self._barrier.keyring.derive_key(path)
+    def derive_keys(self, path: str) -> list[bytes]:
+        """Return the secret keys of a path (`Keyring.derive_keys`)."""
+        return self._barrier.keyring.derive_keys(path)
 
     def put(self, path: str, value: bytes) -> None:
         """Store plaintext at a path. Raise InvalidArgument if the transaction's writes exceed MAX_BATCH_BYTES."""

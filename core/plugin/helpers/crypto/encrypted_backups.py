@@ -3,7 +3,7 @@
 They can be restored only to the same mount, while it exists. Use snapshots to back up a whole cluster.
 
 The key is derived from the keyring and the mount's UUID, so a snapshot or a secondary from before the first backup has
-it too. It is also stored, because earlier releases use only a stored key, which they generate at random.
+it too. It is also stored, because the keyring changes, and because earlier releases use only a stored key.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ async def encrypt_backup(context: BackupContext, view: StorageView, path: str, k
     """
     key = await _key(view, path)
     if key is None:
-        key = _derive_key(view, path) or context.random_bytes(_KEY_BYTES)
+        key = next(iter(_derive_keys(view, path)), None) or context.random_bytes(_KEY_BYTES)
         view.put(path, key)
     nonce = context.random_bytes(_NONCE_BYTES)
     packed = await context.compute(zlib.compress, content) if len(content) <= _UNPACKED_BYTES_MAX else content
@@ -58,7 +58,7 @@ async def encrypt_backup(context: BackupContext, view: StorageView, path: str, k
 
 async def decrypt_backup(view: StorageView, path: str, kind: str, backup: bytes) -> bytes:
     """Decrypt a backup. Raises InvalidArgument unless this mount created it for this kind of object."""
-    keys = [await _key(view, path), _derive_key(view, path)]
+    keys = [await _key(view, path), *_derive_keys(view, path)]
     nonce, text = backup[1 : 1 + _NONCE_BYTES], backup[1 + _NONCE_BYTES :]
     is_well_formed = backup.startswith(_FORMAT) and len(nonce) == _NONCE_BYTES
     for key in filter(None, keys if is_well_formed else ()):
@@ -79,9 +79,9 @@ async def check_may_create(ctx: HandlerContext, path: str) -> None:
         )
 
 
-def _derive_key(view: StorageView, path: str) -> bytes | None:
-    """Return the mount's derived key, or None for a view that no node provided."""
-    return transaction_of(view).derive_key(f"{view.prefix}/{path}") if isinstance(view, View) else None
+def _derive_keys(view: StorageView, path: str) -> list[bytes]:
+    """Return the mount's derived keys, or none for a view that no node provided."""
+    return transaction_of(view).derive_keys(f"{view.prefix}/{path}") if isinstance(view, View) else []
 
 
 async def _key(view: StorageView, path: str) -> bytes | None:
