@@ -36,14 +36,16 @@ async def call_key_engine(
 async def check_own(vault: Vault, kind: str, name: str, *, new: bool = False) -> None:
     """Raise FailedPrecondition if a key or secret belongs to a certificate.
 
-    kind: "key" or "secret". new: whether it is being created; then a deleted certificate's name raises AlreadyExists.
+    kind: "key" or "secret". new: whether it is being created; then a pending certificate counts too, and a deleted
+        certificate's name raises AlreadyExists.
     """
     try:
         await vault.send(Operation.READ, f"{vault.places.certificates}/managed/keys/{name}/latest")
     except (NotFound, PermissionDenied) as error:
         if new and error.details.get("kind") == "certificate_deleted":
             raise AlreadyExists("a deleted certificate has this name: recover it or purge it") from None
-        return
+        if not new or error.details.get("kind") != "certificate_pending":
+            return
     raise FailedPrecondition(
         f"this {kind} belongs to the certificate with the same name: change or delete the certificate, or use"
         " another name",

@@ -32,7 +32,7 @@ from holdfast.engines.pki.effects import authorize_key_use
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.hsm_keys import kind_of
 from holdfast.engines.pki.managed.model import ManagedCertificate, Version
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _USAGES: Mapping[str, tuple[str, ...]] = {
     "digital_signature": (SIGN, VERIFY),
@@ -47,6 +47,8 @@ _USAGES: Mapping[str, tuple[str, ...]] = {
 async def read(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the public key and the attributes of a version's key."""
     managed = await store.load(ctx, view)
+    if not managed.latest:
+        raise NotFound("the certificate has no version yet: merge its signed certificate first", details=store.PENDING)
     number, version = await store.load_version(view, managed, ctx.fields["version"])
     return Response(data=_key_to_response(ctx.fields["name"], managed, number, version, await rules(view)))
 

@@ -30,6 +30,7 @@ _PAGE_BYTES = 512 * 1024
 """How many versions one write moves or deletes, and the size from which it moves no more."""
 
 DELETED = {"kind": "certificate_deleted"}
+PENDING = {"kind": "certificate_pending"}
 DISABLED = {"kind": "version_disabled"}
 """The error details by which gateways recognize the use of a disabled version of a managed certificate."""
 

@@ -161,6 +161,15 @@ async def test_pending_certificate_exists_until_its_merge():
     assert (merged["id"], merged["tags"], merged["attributes"]["enabled"]) == (pending["id"], {"a": "b"}, True)
 
 
+async def test_pending_certificate_reserves_its_name_against_new_keys():
+    azure = await new_vault()
+    await azure.ok("POST", "/certificates/web/create", {"policy": certificate_policy("Unknown")})
+    for name in ("web", "WEB"):
+        assert "KeyManagedByKeyVault" in str(await azure("POST", f"/keys/{name}/create", {"kty": "EC"}))
+    await azure.node.ask("update", "transit/keys/web", {"type": "ecdsa-p256"})
+    await azure.ok("DELETE", "/keys/web")  # a key that already has the name can make way
+
+
 async def key_with(azure, *actions):
     await azure.ok("POST", "/keys/k/create", {"kty": "EC", "attributes": {"exp": int(azure.node.time) + 100 * DAY_S}})
     policy = {"lifetimeActions": list(actions), "attributes": {"expiryTime": "P2Y"}}
