@@ -32,6 +32,12 @@ MUTANTS = (
         (_VERSIONS + "migration_preserves_updates_between_any_steps_and_across_leaders",),
     ),
     Mutant(
+        "unauthorized_imported_names",
+        "a role signs the names of an imported certificate, for which nobody was authorized",
+        Edit("engines/pki/managed/derived_policy.py", "with_renewal_policy", "managed.policy.issuer != SELF", "False"),
+        (_VERSIONS + "role_signs_the_names_of_an_old_import_once_they_are_authorized",),
+    ),
+    Mutant(
         "renewal_loop",
         "a certificate that is shorter than its trigger is renewed without end",
         Edit(

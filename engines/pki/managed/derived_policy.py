@@ -11,10 +11,10 @@ from cryptography import x509
 
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.fields import BITS_MAX, MONTHS_MAX
-from holdfast.engines.pki.managed.model import UNKNOWN, ManagedCertificate, Policy
+from holdfast.engines.pki.managed.model import SELF, UNKNOWN, ManagedCertificate, Policy
 from holdfast.engines.pki.managed.policy_issuance import DN_NAMES
-from holdfast.engines.pki.name_validation import decode_utf8_string
-from holdfast.proto.errors import InvalidArgument
+from holdfast.engines.pki.name_validation import decode_utf8_string, to_idna
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 E = TypeVar("E", bound=x509.ExtensionType)
 
@@ -51,17 +51,43 @@ def derive_parameters(certificate: x509.Certificate) -> dict[str, Any]:
 
 
 def policy_to_update(managed: ManagedCertificate) -> Policy:
-    """Return the policy, with the certificate's names if it was imported without deriving them.
+    """Return the policy with any names that it is missing. Nobody has been authorized for those yet."""
+    return msgspec.structs.replace(managed.policy, **find_missing_names(managed))
 
-    Such a version is not pinned. The names are added only in a request, whose caller is then authorized for them.
+
+def with_renewal_policy(managed: ManagedCertificate) -> ManagedCertificate:
+    """Return the certificate with a policy that has its names. Raises FailedPrecondition if a role must sign them."""
+    if not find_missing_names(managed):
+        return managed
+    if managed.policy.issuer != SELF:
+        raise FailedPrecondition(
+            "a renewal would drop the imported certificate's alternative names, which its policy lacks: to add them,"
+            " write the certificate's policy again with a token that may issue them with the role"
+        )
+    return managed.with_policy(policy_to_update(managed))
+
+
+def find_missing_names(managed: ManagedCertificate) -> dict[str, Any]:
+    """Return the current version's names as parameters, if it was imported without deriving them.
+
+    Such a version is not pinned, and its policy has no names. No record says that it was imported, but a certificate
+    that was requested here retains its CSR, which also shows whether names were removed from the policy on purpose.
     """
-    policy = managed.policy
-    if policy.issuer != UNKNOWN or not managed.latest or managed.versions[managed.latest].content_type:
-        return policy
-    names: dict[str, Any] = _derive_names(x509.load_der_x509_certificate(managed.current.certificate))
-    if managed.pending or any(getattr(policy, field) for field in names):
-        return policy
-    return msgspec.structs.replace(policy, **names)
+    if not managed.latest or managed.versions[managed.latest].content_type:
+        return {}
+    certificate = x509.load_der_x509_certificate(managed.current.certificate)
+    names = _derive_names(certificate)
+    if any(getattr(managed.policy, field) for field in names):
+        return {}
+    if managed.pending:
+        request = x509.load_der_x509_csr(managed.pending.request)
+        if request.public_key() == certificate.public_key() or _find_extension(request, x509.SubjectAlternativeName):
+            return {}
+    missing = {name.lower() for values in names.values() for name in values}
+    if managed.pending or managed.policy.issuer != UNKNOWN:  # the mount repeats the common name when it signs
+        common_names = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
+        missing -= {to_idna(str(name.value)).lower() for name in common_names}
+    return names if missing else {}
 
 
 def _derive_names(certificate: x509.Certificate) -> dict[str, tuple[str, ...]]:
@@ -78,8 +104,8 @@ def _derive_names(certificate: x509.Certificate) -> dict[str, tuple[str, ...]]:
     }
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[E]) -> E | None:
+def _find_extension(signed: x509.Certificate | x509.CertificateSigningRequest, kind: type[E]) -> E | None:
     try:
-        return certificate.extensions.get_extension_for_class(kind).value
+        return signed.extensions.get_extension_for_class(kind).value
     except (x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType, ValueError):
         return None

@@ -75,7 +75,7 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         managed = msgspec.structs.replace(managed, pending=pending)
         store.save_key(view, managed, managed.latest, private, policy.key_type)
     await store.save(view, name, before, managed)
-    return Response(data=store.pending_to_response(name, pending))
+    return Response(data=store.pending_to_response(name, pending), warnings=_warn_of_exportable_keys(before, managed))
 
 
 async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
@@ -95,7 +95,8 @@ async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -
     managed = managed.with_version(version)
     store.save_key(view, managed, managed.latest, private, derived["key_type"])
     await store.save(view, name, before, managed)
-    return await _latest_response(view, name, managed)
+    body = certificate_to_response(name, managed, await rules(view))
+    return Response(data=body, warnings=_warn_of_exportable_keys(before, managed))
 
 
 async def merge(ctx: HandlerContext, view: StorageView) -> Response:
@@ -203,12 +204,11 @@ async def write_policy(ctx: HandlerContext, view: StorageView) -> Response:
     except (PermissionDenied, FailedPrecondition, InvalidArgument):
         if policy != policy_to_update(before):
             raise
-        return Response(
-            data=policy_to_response(policy)
-        )  # writing the same policy needs no authorization, and grants none
+        # Writing the same policy needs no authorization, and grants none.
+        return Response(data=policy_to_response(before.policy))
     managed = store.with_policy(ctx, before, policy, role)
     await store.save(view, ctx.fields["name"], before, managed)
-    return Response(data=policy_to_response(managed.policy))
+    return Response(data=policy_to_response(managed.policy), warnings=_warn_of_exportable_keys(before, managed))
 
 
 async def read_pending(ctx: HandlerContext, view: StorageView) -> Response:
@@ -241,6 +241,12 @@ async def delete_pending(ctx: HandlerContext, view: StorageView) -> Response:
     else:
         await store.remove(view, name, before)
     return Response(data=body)
+
+
+def _warn_of_exportable_keys(before: ManagedCertificate | None, after: ManagedCertificate) -> tuple[str, ...]:
+    if before is None or not before.latest or not before.current.exportable or after.policy.exportable:
+        return ()
+    return ("exportable=false applies only to new versions: disable the earlier ones to withhold their keys",)
 
 
 def _names_placeholder(managed: ManagedCertificate, text: str) -> bool:

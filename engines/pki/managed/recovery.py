@@ -15,6 +15,7 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
 )
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.engines.pki.managed import store
+from holdfast.engines.pki.managed.derived_policy import find_missing_names
 from holdfast.engines.pki.managed.fields import certificate_to_response
 from holdfast.engines.pki.managed.model import ManagedCertificate
 from holdfast.proto.errors import AlreadyExists, Conflict, FailedPrecondition, InvalidArgument, NotFound
@@ -93,6 +94,8 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
         size += len(msgspec.msgpack.encode(version)) + len(private_keys[number]) + _RECORD_OVERHEAD_BYTES
         if size > _RESTORED_BYTES_MAX - len(msgspec.msgpack.encode(managed.policy)):
             raise FailedPrecondition("the certificate has too many versions to be restored at once: use a snapshot")
+    if find_missing_names(managed):  # pinning the version would hide that
+        versions[managed.latest] = managed.versions[managed.latest]
     whole = msgspec.structs.replace(managed, versions=versions, pending=None)
     content = msgspec.msgpack.encode(_Backup(name=name, managed=whole, keys=private_keys))
     backup = await encrypt_backup(ctx, view, _BACKUP_KEY_PATH, _KIND, content)

@@ -13,6 +13,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import effects
 from holdfast.engines.pki.encoding import serial_key
 from holdfast.engines.pki.managed import hsm_keys, store
+from holdfast.engines.pki.managed.derived_policy import with_renewal_policy
 from holdfast.engines.pki.managed.model import RETRY_DELAY, ManagedCertificate
 from holdfast.engines.pki.managed.policy_issuance import issue_version, new_key
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable, Unimplemented
@@ -68,15 +69,16 @@ async def _renew(
     policy = before.policy
     private = b""
     try:
+        managed = with_renewal_policy(before)
         exportable = False
         if policy.hsm:
-            version = await hsm_keys.renew_version(hsm, planned, ctx, view, before, current.tags)
+            version = await hsm_keys.renew_version(hsm, planned, ctx, view, managed, current.tags)
             if version is None:
                 return
         else:
             reused = await store.key_of(view, before, before.latest) if before.reuses_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
-            version = await issue_version(ctx, view, before, private, current.tags)
+            version = await issue_version(ctx, view, managed, private, current.tags)
         if version.not_after <= current.not_after:
             # Nobody receives this certificate, so hourly retries must not fill the mount with them.
             view.delete(f"certs/{serial_key(x509.load_der_x509_certificate(version.certificate).serial_number)}")
@@ -86,7 +88,7 @@ async def _renew(
                 "a renewed certificate would not expire later than the current one: renew the issuer, or allow a"
                 " longer lifetime in the policy and its role"
             )
-        managed = before.with_version(msgspec.structs.replace(version, exportable=exportable))
+        managed = managed.with_version(msgspec.structs.replace(version, exportable=exportable))
     except (InvalidArgument, FailedPrecondition, Unavailable, Unimplemented) as error:
         log.warning("certificate_renewal_failed", problem=error.reason)
         failed = msgspec.structs.replace(before, failed=error.message, again_at=context.now + RETRY_DELAY)

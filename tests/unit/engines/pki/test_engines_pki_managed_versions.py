@@ -4,11 +4,12 @@ import base64
 import itertools
 import subprocess
 
+import msgspec
 import pytest
 from cryptography import x509
 from support.feature_levels import set_level
-from support.managed_certificates import foreign_bundle
-from support.node.attention import edit_mount
+from support.managed_certificates import NAMES, foreign_bundle, names_in
+from support.node.attention import attention_paths, edit_mount
 from support.node.pki import parsed, pki, work
 from support.prerequisites import require
 
@@ -102,6 +103,89 @@ async def test_renewal_of_an_import_has_its_subject_usages_and_validity():
     assert set(pair[0].subject) == set(pair[1].subject)
     for kind in (x509.KeyUsage, x509.ExtendedKeyUsage):
         assert len({certificate.extensions.get_extension_for_class(kind).value for certificate in pair}) == 1
+
+
+async def store_without_names(node):
+    """Rewrite the certificate as 0.5.0 stored it: its version is not pinned, and its policy has no names."""
+    async with edit_mount(node, "pki/") as view:
+        before = await store.find(view, "web")
+        policy = msgspec.structs.replace(before.policy, alt_names=(), ip_sans=(), uri_sans=(), other_sans=())
+        version = msgspec.structs.replace(before.current, content_type="", is_issued=False)
+        await store.save(view, "web", before, msgspec.structs.replace(before, policy=policy, versions={1: version}))
+
+
+async def old_import(issuer, names=NAMES):
+    node = await pki({"allow_any_name": True, "allowed_uri_sans": "*", "allowed_other_sans": "*"})
+    bundle = foreign_bundle(node.runtime.now(), names=names)
+    await node.ask("update", "pki/managed/import/web", {"bundle": bundle, "issuer": issuer})
+    await store_without_names(node)
+    return node
+
+
+async def purge_and_restore(node):
+    backup = await node.ask("read", "pki/managed/backup/web")
+    await node.ask("delete", WEB)
+    await node.ask("delete", "pki/managed/deleted/web")
+    await node.ask("update", "pki/managed/restore", backup)
+
+
+async def version_after(node, days):
+    """Return the latest version's number and names after some days."""
+    node.time += days * DAY_S
+    await work(node)
+    latest = await node.ask("read", f"{WEB}/latest")
+    return latest["version"], names_in(parsed(latest))
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+async def test_old_self_signed_import_is_renewed_with_its_names(is_restored):
+    node = await old_import("self")
+    if is_restored:
+        await purge_and_restore(node)
+    for number in (2, 3):
+        assert await version_after(node, 80) == (number, set(NAMES))
+
+
+async def test_role_signs_the_names_of_an_old_import_once_they_are_authorized():
+    node = await old_import("r")
+    rules = """
+        path "pki/managed/*" { capabilities = ["update"] }
+        path "pki/issue/r" {
+            capabilities = ["update"]
+            denied_parameters = { "alt_names" = [] }
+        }
+    """
+    await node.ask("update", "sys/policies/acl/limited", {"policy": rules})
+    token = await node.token_by("auth/token/create", {"policies": ["limited"]})
+    unchanged = await node.core.handle(node.request("update", "pki/managed/policies/web", token=token))
+    assert not unchanged.data["alt_names"]
+    assert await version_after(node, 80) == (1, set(NAMES))
+    assert WEB in await attention_paths(node)
+    await node.ask("update", "pki/managed/policies/web")
+    assert await version_after(node, 0) == (2, set(NAMES))
+
+
+async def test_old_import_with_only_its_common_name_needs_no_authorization():
+    assert await version_after(await old_import("r", NAMES[:1]), 80) == (2, {NAMES[0]})
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+async def test_names_that_were_removed_from_an_old_policy_stay_removed(is_restored):
+    node = await pki()
+    await node.ask("update", WEB, {**POLICY, "months": 3, "alt_names": "b.example.com"})
+    await store_without_names(node)
+    if is_restored:
+        await purge_and_restore(node)
+    assert await version_after(node, 80) == (2, {x509.DNSName("a.example.com")})
+
+
+@pytest.mark.parametrize("route", ["policies", "certificates", "import"])
+async def test_ending_exports_warns_that_existing_keys_stay_readable(route):
+    node = await pki()
+    await node.ask("update", WEB, POLICY)
+    data = {"exportable": False} | ({"bundle": foreign_bundle(node.runtime.now())} if route == "import" else {})
+    response = await node.core.handle(node.request("update", f"pki/managed/{route}/web", data))
+    assert "only to new versions" in str(response.warnings)
 
 
 async def test_rejected_renewal_stores_no_certificate():
