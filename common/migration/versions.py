@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -19,6 +19,9 @@ TESTED_ROLLBACKS: Sequence[Number] = ((1, 19), (1, 21), (2, 0))
 
 MANIFEST_KEY = "sys/source-version"
 """The entry on the first page of an import's manifest that has the source's version."""
+
+ENTERPRISE_FOLDERS = ("index/", "index-dr/", "wal/")
+"""The top-level folders of Vault Enterprise's replication. Its version history does not name the edition."""
 
 _UNRECORDED = "before 1.9"
 _OLDEST_ROLLBACK = (1, 2)
@@ -47,6 +50,17 @@ class Version:
         """Return the version in a response of `sys/health`. Both products have a 2.0, but only Vault has editions."""
         version = cls.parse(str(health.get("version")))
         return cls(version.number, OPENBAO) if version.number >= (2,) and "enterprise" not in health else version
+
+    @classmethod
+    def from_storage(
+        cls, history: Iterable[str], mounts: Iterable[Mapping[str, Any]], *, is_enterprise: bool
+    ) -> Version:
+        """Return the newest version in `core/versions/`. mounts: the entries of `core/mounts`."""
+        number = max((cls.parse(name).number for name in history), default=())
+        if is_enterprise:
+            return cls(number, ENTERPRISE)
+        is_openbao = number[:2] == (2, 0) and not any(entry["type"] == "agent_registry" for entry in mounts)
+        return cls(number, OPENBAO if is_openbao else VAULT)
 
     def __str__(self) -> str:
         unknown = _UNRECORDED if self.product == VAULT else "of an unknown version"

@@ -14,7 +14,7 @@ from datetime import timedelta
 from typing import Any
 
 from holdfast.common.migration.terms import Terms
-from holdfast.common.migration.versions import VAULT, Version
+from holdfast.common.migration.versions import ENTERPRISE_FOLDERS, VAULT, Version
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.proto.errors import FailedPrecondition
@@ -45,13 +45,15 @@ async def check_recovery_access(vault: Vault) -> None:
         ) from None
     try:
         history = await vault.names(f"{_RAW}core/versions")
+        mounts = json.loads(await _read(vault, "core/mounts") or "{}").get("entries") or ()
+        replication = [await vault.names(_RAW + folder) for folder in ENTERPRISE_FOLDERS]
     except Rejected as error:
         raise FailedPrecondition(
             f"cannot read Vault's storage ({error}): set VAULT_TOKEN to the token from"
             " `vault operator generate-root -recovery-token`"
         ) from None
     # Recovery mode does not report a version. This is the newest one that has served the data.
-    _check_version(max(map(Version.parse, history), key=lambda version: version.number, default=Version(())))
+    _check_version(Version.from_storage(history, mounts, is_enterprise=any(replication)))
 
 
 def _check_version(version: Version) -> None:

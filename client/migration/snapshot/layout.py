@@ -9,7 +9,7 @@ from typing import Any, Literal
 from holdfast.client.migration import rules
 from holdfast.client.migration.snapshot.errors import MalformedRecord, SnapshotError
 from holdfast.client.migration.snapshot.records import Records
-from holdfast.common.migration.versions import OPENBAO, VAULT, Version
+from holdfast.common.migration.versions import ENTERPRISE_FOLDERS, OPENBAO, Version
 
 Table = Literal["mounts", "auth", "audit"]
 
@@ -91,10 +91,10 @@ def is_openbao(root: Records) -> bool:
 
 def read_version(root: Records) -> Version:
     """Return the newest version in the source's history. Vault cannot be downgraded, so that one serves the data."""
-    number = max((Version.parse(name).number for name in root.names("core/versions/")), default=())
     mounts = root.peek_field("core/mounts", "entries") or ()
-    is_openbao_2_0 = number[:2] == (2, 0) and not any(entry["type"] == "agent_registry" for entry in mounts)
-    return Version(number, OPENBAO if is_openbao(root) or is_openbao_2_0 else VAULT)
+    is_enterprise = any(any(root.names(folder)) for folder in ENTERPRISE_FOLDERS)
+    version = Version.from_storage(root.names("core/versions/"), mounts, is_enterprise=is_enterprise)
+    return Version(version.number, OPENBAO) if is_openbao(root) else version
 
 
 def rejects_slashes_in_templates(root: Records) -> bool:

@@ -115,7 +115,10 @@ def find_refusal(saved: SavedCluster, vault: Api, backup: Path) -> str:
 def recover(held: SimpleNamespace, vault: VersionedVault, backup: Path) -> None:
     saved = held.saved
     held.refusals = {"not in recovery mode": find_refusal(saved, vault, backup)}
+    vault.write("sys/raw/index/checkpoint", value="{}")
     with vault.recovery_mode() as api:
+        held.refusals["the target is Vault Enterprise"] = find_refusal(saved, api, backup)
+        api.call("DELETE", "sys/raw/index/checkpoint")
         held.refusals["set VAULT_TOKEN"] = find_refusal(saved, vault, backup)
         held.refusals["only after a backup"] = find_refusal(saved, api, backup.with_name("missing"))
         with mock.patch.object(raw_storage, "TESTED_ROLLBACKS", ()):

@@ -46,6 +46,12 @@ def test_source_is_the_newest_version_in_the_history(history: str, mount: str, n
         assert warning == "" if is_tested else name in warning
 
 
+def test_source_with_a_replication_log_is_vault_enterprise() -> None:
+    vault = vault_with("1.21.4", "kv", {})
+    vault.put("wal/logs/00000000/1", {})
+    assert "Vault Enterprise 1.21.4 is untested" in translate(vault)[0].version.rollback_warning
+
+
 @pytest.mark.parametrize(
     ("health", "is_tested", "is_refused"),
     [
