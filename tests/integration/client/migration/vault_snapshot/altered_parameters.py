@@ -55,7 +55,7 @@ NOT_IN_CATALOG = (
     *("*/callback", "*/login", "*/lookup", "aws/creds/*", "aws/sts/*", "gcp/key/*", "totp/code/*"),  # no objects
     *("*-whitelist", "*-blacklist", "identity/mfa/method/totp"),  # second paths
     *("identity/*/id/*", "identity/*/name/*"),  # entities and groups have their own comparison
-    *("*/config/recovery", "transform/*", "transit/versions/*"),  # not imported
+    *("*/config/bearer", "*/config/recovery", "transform/*", "transit/versions/*"),  # not imported
     *("pki/acme/mgmt/*", "sys/quotas/lease-count/*"),  # listed as not compared
 )
 
