@@ -1,6 +1,5 @@
 """A difference shows its values, unless they could be secret."""
 
-
 import pytest
 
 from holdfast.client.migration.verification.values import format_values
