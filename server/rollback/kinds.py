@@ -196,7 +196,11 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
     "pki/roles/": {"ignored": frozenset({"subject_order", "allow_token_displayname"})},
     "rabbitmq/roles/": {"convert": _as_json("vhosts", "vhost_topics")},
     "ssh/config/zeroaddress": {"record": ""},
-    "sys/quotas/rate-limit/": {"name": "rate limit quota", "ignored": frozenset({"name", "type", "inheritable"})},
+    "sys/quotas/rate-limit/": {
+        "name": "rate limit quota",
+        "ignored": frozenset({"name", "type", "inheritable"}),
+        "mount_parameter": "path",
+    },
     "transit/cache-config": {"record": ""},
     "transit/config/keys": {"record": ""},
 }
@@ -221,9 +225,10 @@ ENGINES = {name: _adapt_all(kinds, f"{name}/") for name, kinds in catalog.ENGINE
 PASSWORD_POLICIES = _adapt(catalog.PASSWORD_POLICIES)
 MFA_METHODS = _adapt(catalog.MFA_METHODS)
 MFA_ENFORCEMENTS = _adapt(catalog.MFA_ENFORCEMENTS)
+TOKEN_ROLES = _adapt(catalog.TOKEN_ROLES)
 
-NAMESPACE = _adapt_all((catalog.TOKEN_ROLES, *catalog.OIDC, catalog.QUOTAS))
-"""The objects of a namespace's built-in mounts. Rate limits come last, because they also slow the rollback."""
+NAMESPACE = _adapt_all((*catalog.OIDC, catalog.QUOTAS))
+"""The other objects of a namespace's built-in mounts. Rate limits come last, because they also slow the rollback."""
 
 
 def is_known(mount: table.Mount) -> bool:

@@ -25,6 +25,9 @@ Data = dict[str, Any]
 Credentials = Callable[[Area, str], Awaitable[Data]]
 
 _WRITES_MAX = 3
+_UNCLEARED = "uncleared value"
+_INVALID = (400, 500)
+"""The statuses with which Vault rejects a value."""
 _BUILT_IN = ("identity/oidc/key/default", "identity/oidc/provider/default", "identity/oidc/assignment/allow_all")
 
 
@@ -60,6 +63,8 @@ class Kind:
     """The parameter that turns off all that a configuration governs."""
     is_prepared: bool = False
     """An earlier step creates or changes the object, so a difference need not be from a client of Vault."""
+    mount_parameter: str = ""
+    """The parameter with a path in a mount. Vault deletes or moves the object with that mount."""
 
     @property
     def is_folder(self) -> bool:
@@ -171,6 +176,8 @@ class _Merge:
         if reason := await self._drop_unknown():
             await _withhold(area, kind, self._path, reason, exists=bool(self._current))
             return
+        if kind.mount_parameter and await _is_in_new_mount(area, self._stored[kind.mount_parameter]):
+            self._changed.add(kind.mount_parameter)
         secrets = await kind.credentials(area, self._path) if kind.credentials else {}
         new_secrets = changed_fields(self._digests or "{}", normalize_credentials(secrets))
         is_changed = bool(self._changed or new_secrets or not self._digests)
@@ -308,6 +315,16 @@ class _Merge:
         return ""
 
 
+async def _is_in_new_mount(namespace: Area, path: str) -> bool:
+    """Return whether the rollback has put another mount at a path than the imported one."""
+    run = namespace.run
+    for at, mount in (await run.snapshot.mounts(namespace.scope)).mounts.items():
+        if f"{path}/".startswith(at):
+            is_carried = mount.accessor in run.identifiers and namespace.path + at not in run.disabled
+            return is_carried and run.baseline.mounts.get(mount.uuid) != namespace.path + at
+    return False
+
+
 def _schema_of(area: Area, kind: Kind) -> Schema:
     prefix = area.mount_path
     if area.mount is not None:
@@ -383,14 +400,59 @@ async def _replace(area: Area, kind: Kind, path: str, wanted: Data, secrets: Dat
     if area.run.report.dry_run:
         area.run.report.writes += 1
         return current
+    can_recreate = current is not None and kind.is_folder and kind.path not in _NEVER_RECREATED
     try:
-        return await _write(area, kind, path, wanted, secrets, current)
+        current = await _write(area, kind, path, wanted, secrets, current)
     except Rejected as error:
-        if current is None or not kind.is_folder or error.status != 400 or kind.path in _NEVER_RECREATED:
+        if can_recreate and error.status == 400:
+            area.changed("delete", kind.name, path)
+            await area.delete(path)
+            return await _replace(area, kind, path, wanted, secrets, None)
+        current = await read_optional(area, path)
+        removed = ", ".join(sorted(name for name, value in secrets.items() if not value))
+        if current and removed and error.status == 400:  # no read returns them, so they cannot be sent again
+            reason = f"Vault rejects it without {removed}, and keeps all its older values: write the changes yourself"
+            area.confirm(Severity.OPEN, _UNCLEARED, path, reason)
+            return current
+        if error.status not in _INVALID or not _find_uncleared(area, kind, wanted, current):
             raise
-    area.changed("delete", kind.name, path)
-    await area.delete(path)
-    return await _write(area, kind, path, wanted, secrets, None)
+        current = await _clear_each(area, kind, path, wanted, secrets, current)
+    _report_differences(area, kind, path, wanted, current)
+    return current
+
+
+def _find_uncleared(area: Area, kind: Kind, wanted: Data, current: Data | None) -> Data:
+    """Return Vault's values of the parameters that should be empty."""
+    shown = kind.convert(current) if current else {}
+    differing = _differences(_schema_of(area, kind), wanted, shown)
+    return {name: shown[name] for name in sorted(differing) if not _is_sent(wanted[name])}
+
+
+async def _clear_each(
+    area: Area, kind: Kind, path: str, wanted: Data, secrets: Data, current: Data | None
+) -> Data | None:
+    """Write the other changes, and then each empty value that Vault accepts."""
+    kept = _find_uncleared(area, kind, wanted, current)
+    current = await _write(area, kind, path, wanted | kept, secrets, current)
+    for name in list(kept):
+        try:
+            current = await _write(area, kind, path, wanted | kept | {name: wanted[name]}, secrets, current)
+            del kept[name]
+        except Rejected as error:
+            if error.status not in _INVALID:
+                raise
+    return current
+
+
+def _report_differences(area: Area, kind: Kind, path: str, wanted: Data, current: Data | None) -> None:
+    """Report what a write has not changed. An empty value can be a restriction, so it needs acceptance."""
+    if uncleared := _find_uncleared(area, kind, wanted, current):
+        reason = f"Vault cannot clear {', '.join(uncleared)}, as Holdfast did: check what its value there allows"
+        area.confirm(Severity.OPEN, _UNCLEARED, path, reason)
+    differing = _differences(_schema_of(area, kind), wanted, kind.convert(current) if current else {})
+    if names := ", ".join(sorted(differing - uncleared.keys())):
+        reason = f"Vault does not store the values of {names}: correct or delete it there"
+        area.add(Severity.FAILED, kind.name, path, reason)
 
 
 _NEVER_RECREATED = ("issuer/", "static-roles/", "static-role/", "config/")
@@ -411,10 +473,7 @@ async def _write(area: Area, kind: Kind, path: str, wanted: Data, secrets: Data,
         current = await read_optional(area, path)
         shown = kind.convert(current) if current else {}
         if not _differences(schema, wanted, shown):
-            return current
-    names = ", ".join(sorted(_differences(schema, wanted, shown)))
-    reason = f"Vault does not store the values of {names}: correct or delete it there"
-    area.add(Severity.FAILED, kind.name, path, reason)
+            break
     return current
 
 

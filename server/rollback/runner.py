@@ -20,6 +20,7 @@ from holdfast.server.rollback.ocsp_responses import compare_ocsp
 from holdfast.server.rollback.pki import carry_pki
 from holdfast.server.rollback.policies import carry_policies
 from holdfast.server.rollback.published_crls import publish_revocations
+from holdfast.server.rollback.quotas import delete_moved_quotas
 from holdfast.server.rollback.report import Report, Severity
 from holdfast.server.rollback.signing_keys import carry_signing_keys, compare_key_sets
 from holdfast.server.rollback.snapshot import Snapshot
@@ -123,20 +124,21 @@ class Rollback:
             self._show(report, f"{namespace.path}sys/")
             await carry_policies(namespace)
             await exposure.close_open_paths(namespace, areas[namespace.path], namespaces)
+            await objects.carry_kind(namespace, kinds.TOKEN_ROLES)  # a renewal applies the role's limits
             await carry_tokens(namespace)
             await carry_leases(namespace)  # reports those that ended with their tokens
             for area in areas[namespace.path]:  # a lease needs its role and connection until it is revoked
                 await _delete_removed(area, _kinds_of(area))
             await carry_enforcements(namespace)
+            await delete_moved_quotas(namespace, areas[namespace.path])
             for kind in kinds.NAMESPACE:
                 await objects.carry_kind(namespace, kind)
             await carry_signing_keys(namespace)
             entries = await mounts.list_mounts(namespace)
             for area in areas[namespace.path]:  # Vault does not delete a key that a mount uses
                 await carry_token_key(namespace, area, entries)
-            await _delete_removed(
-                namespace, (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, *kinds.NAMESPACE)
-            )
+            earlier = (kinds.PASSWORD_POLICIES, kinds.MFA_METHODS, kinds.MFA_ENFORCEMENTS, kinds.TOKEN_ROLES)
+            await _delete_removed(namespace, (*earlier, *kinds.NAMESPACE))
         for namespace in () if dry_run else namespaces:
             self.progress(f"Checking the CRLs, OCSP responses and key sets of /{namespace.path}")
             await _compare_published(namespace, areas[namespace.path])

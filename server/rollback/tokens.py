@@ -28,6 +28,9 @@ from holdfast.server.rollback.vault import Rejected
 ACCESSORS = "auth/token/accessors/"
 LEASES = "sys/leases/lookup/"
 
+_WHOLE_PERIODS = "whole-periods"
+"""Accepts that periodic tokens are renewed beyond their expiration in Holdfast."""
+
 
 async def valid_tokens(snapshot: Snapshot, scope: Scope) -> dict[str, TokenEntry]:
     """Return the tokens of a namespace that Holdfast would accept now, by accessor."""
@@ -103,11 +106,13 @@ async def _carry_token(namespace: Area, valid: dict[str, TokenEntry], revoked: s
 async def _renew_token(namespace: Area, ours: TokenEntry, current: dict[str, Any]) -> None:
     increment = max(1, ours.remaining_s(namespace.run.snapshot.runtime.now()))
     expiry = f"it expires at {current['expire_time']}"
-    if ours.period_s > current["ttl"]:  # Vault would ignore the increment
+    role = await namespace.read_holdfast(f"auth/token/roles/{current['role']}") if current.get("role") else None
+    period_s = role["token_period"] if role else ours.period_s  # with a period, Vault ignores the increment
+    if period_s > current["ttl"] and _WHOLE_PERIODS not in namespace.run.report.accepted:
         if ours.expires and parse_time(current["expire_time"]) < ours.expires:
             reason = (
-                f"{expiry}, because a renewal starts a whole period, which is more than Holdfast granted: have its"
-                " holder renew it by then, or run `vault token renew -accessor`"
+                f"{expiry}, because a renewal starts a whole period, which Holdfast did not grant: have its holder"
+                f" renew it by then, run `vault token renew -accessor`, or roll back with -accept={_WHOLE_PERIODS}"
             )
             namespace.add(Severity.NOT_CARRIED, "token", ours.accessor, reason)
         return

@@ -158,9 +158,15 @@ MUTANTS = (
         _test("test_rollback_lifetimes", "queued_revocation_is_not_cancelled"),
     ),
     Mutant(
+        "rollback_drops_quota_of_replaced_mount",
+        "a mount loses its rate limit",
+        Edit("server/rollback/objects.py", "_Merge.apply", "self._changed.add(kind.mount_parameter)", "pass"),
+        _test("test_rollback_side_effects", "quota_of_a_replaced_mount_still_applies"),
+    ),
+    Mutant(
         "rollback_restarts_periods",
         "a periodic token outlives what Holdfast granted",
-        Edit("server/rollback/tokens.py", "_renew_token", 'ours.period_s > current["ttl"]', "False"),
+        Edit("server/rollback/tokens.py", "_renew_token", 'period_s > current["ttl"]', "False"),
         _test("test_rollback_lifetimes", "periodic_token_is_not_renewed_through_the_api"),
     ),
     Mutant(

@@ -85,16 +85,19 @@ def compare_imported(
 
 
 def _compare_changed(vault: RaftVault, cluster: Api, saved: SavedCluster, paths: Sequence[str]) -> None:
-    """Each parameter that Holdfast has set or cleared must reach the original Vault, without a question."""
+    """Each parameter that Holdfast has set or cleared must reach the original Vault, unless that cannot clear it."""
     assert len(paths) > 20
     problems: list[object] = list(saved.run(vault, dry_run=True).unaccepted)
     findings = saved.run(vault).findings
+    uncleared = {item.name: item for item in findings if item.kind == "uncleared value"}
+    findings -= set(uncleared.values())
     problems += [item for item in findings if item.severity not in ("note", "not_carried") or "stays so" in item.reason]
     for path in (path for path in paths if not path.startswith(_NOT_ROLLED_BACK)):
         ours, theirs = (api.request("GET", path).json().get("data") or {} for api in (cluster, vault))
         names = {name for name in ours.keys() & theirs.keys() if not _ASSIGNED.fullmatch(name)} - _NOT_COPIED
         for name in (name for name in names if f"token_{name}" not in ours):
-            if not is_same(ours[name], theirs[name]):
+            is_reported = path in uncleared and name in uncleared[path].reason
+            if not (is_same(ours[name], theirs[name]) or is_reported):
                 problems.append(f"{path}: {name} is {ours[name]!s:.100}, and {theirs[name]!s:.100} in Vault")
     if problems:
         pytest.fail("\n".join(map(str, problems)), pytrace=False)
@@ -179,7 +182,6 @@ class SampleWriter:
     ) -> Iterator[tuple[str, str]]:
         """Set a parameter in one object, and set and clear it in another. Yield each read path and its description."""
         setting, _, clearing = sample_writes(own, name, schema)
-        opposites = {}
         for action in ("set", "cleared"):
             below = own.path or path.removeprefix(f"{cases.mount}/")
             if below.endswith(f"/{NAME}") and not (own.keep or own.read):
@@ -194,9 +196,7 @@ class SampleWriter:
             assert response.ok or cases.mount in BUILT_IN, f"Vault rejects {name} at {path}: {response.text}"
             if response.ok and (action == "set" or self._vault.request("POST", f"{mount}/{below}", clearing).ok):
                 read = f"{mount}/{own.read or below}"
-                opposites[read] = f"{mount}/{below}", clearing if action == "set" else setting
-                if action == "cleared":  # Vault cannot clear every parameter
-                    self.opposites |= opposites
+                self.opposites[read] = f"{mount}/{below}", clearing if action == "set" else setting
                 yield read, f"{name} {action}"
 
     def mount(self, cases: MountCases) -> str:
