@@ -113,23 +113,15 @@ class App:
         if not (self.shows_requests or self.config().wrap_ttl_s):
             yield client
             return
-        from holdfast.client.cli.command_client import CommandClient, PreparingClient
+        from holdfast.client.sync import Client
 
-        reads = client.preliminary_reads if isinstance(client, CommandClient) else []
-        with self._create_client(lambda config: PreparingClient(config, reads), {"wrap_ttl_s": 0}) as other:
+        with self._create_client(Client, {"wrap_ttl_s": 0}) as other:
             yield other
 
     @property
     def shows_requests(self) -> bool:
         """Whether the request is printed instead of sent."""
         return bool(self.settings.get("output_curl") or self.settings.get("output_policy"))
-
-    def require_printable(self, context: click.Context) -> None:
-        """Raise LocalError if the request is to be printed, and the command does not support that."""
-        if self.shows_requests:
-            from holdfast.client.cli.printable import require_printable
-
-            require_printable(context, as_policy=bool(self.settings.get("output_policy")))
 
     def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
         config = self.config(**overrides)
@@ -365,13 +357,10 @@ class _Common(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, or print the request or the wrapping token that replaces its output."""
-        app = ctx.ensure_object(App)
-        if not isinstance(self, click.Group):
-            app.require_printable(ctx)
         try:
             return super().invoke(ctx)
         except ReplacementOutput as instead:
-            instead.show(app, str(ctx.params.get("field") or ""))
+            instead.show(ctx.ensure_object(App), str(ctx.params.get("field") or ""))
             return None
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:

@@ -4,25 +4,18 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import Any, TypeVar, cast
 
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
 from holdfast.client.cli.api_requests import ApiRequest, request_of
 from holdfast.client.cli.responses import RequestShown, ResponseWrapped
 from holdfast.client.config import ClientConfig
-from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.client.sync import Client
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
-if TYPE_CHECKING:
-    import grpc
-
 T = TypeVar("T")
-
-_OWN_LOOKUPS = "sys/internal/"
-"""The prefix of the CLI's own lookups, which need no rule."""
 
 
 class Output(enum.Enum):
@@ -30,18 +23,6 @@ class Output(enum.Enum):
 
     CURL = "curl"
     POLICY = "policy"
-
-
-class PreparingClient(Client):
-    """Sends the reads that precede a command's main request, and appends each to `reads`."""
-
-    def __init__(self, config: ClientConfig, reads: list[Call[Any]]) -> None:
-        super().__init__(config)
-        self._reads = reads
-
-    def _execute(self, call: Call[T]) -> T:
-        self._reads.append(call)
-        return super()._execute(call)
 
 
 class CommandClient(Client):
@@ -56,20 +37,13 @@ class CommandClient(Client):
         self._output = output
         self._caution = caution
         self._config = config
-        self.preliminary_reads: list[Call[Any]] = []
-        """The reads of a `PreparingClient`, which the printed policy must allow too."""
-
-    def _channel(self, address: str) -> grpc.Channel:
-        """Return the channel for a streaming call, which does not pass through `_execute`."""
-        if self._output is not None:
-            raise LocalError("this command streams data, so it does not support -output-curl-string or -output-policy.")
-        return super()._channel(address)
 
     def _execute(self, call: Call[T]) -> T:
         if self._output is Output.CURL:
             raise RequestShown(request_of(call).as_curl(self._config))
         if self._output is Output.POLICY:
-            raise RequestShown(self._build_policy(call))
+            request = request_of(call)
+            raise RequestShown(request.as_policy(sudo=self._takes_sudo(request)))
         if self._config.wrap_ttl_s and "KvService" in call.method:
             # Only LogicalService responses can be wrapped. An empty response has nothing to wrap.
             self._execute(request_of(call).as_call())
@@ -81,30 +55,19 @@ class CommandClient(Client):
                 raise
             response = super()._execute(request_of(call).as_call())  # the request needs approval
         if isinstance(response, LogicalResponse):
-            if not request_of(call).path.startswith(_OWN_LOOKUPS):
+            if not request_of(call).path.startswith("sys/internal/"):  # the CLI's own lookups
                 for warning in response.warnings:
                     self._caution(warning)
             if response.wrap_info is not None:
                 raise ResponseWrapped(response)
         return cast("T", response)
 
-    def _build_policy(self, call: Call[Any]) -> str:
-        reads = [read for read in map(request_of, self.preliminary_reads) if not read.path.startswith(_OWN_LOOKUPS)]
-        return "\n\n".join(request.as_policy(sudo=self._takes_sudo(request)) for request in (*reads, request_of(call)))
-
     def _takes_sudo(self, request: ApiRequest) -> bool:
         """Return whether the path requires sudo, or False if the cluster cannot be queried."""
-        if request.path.startswith("sys/plugins/catalog/") and request.operation in ("write", "delete"):
-            return True  # the handler checks it, so the route does not declare it
         call = logical.read(f"sys/internal/help/{request.path.strip('/')}", None, stale=False)
         try:
             help_data = super()._execute(call).data or {}
         except HoldfastError:
-            if request.path.startswith(("sys/", "auth/")):
-                self._caution(
-                    'the rule may also need "sudo": the description of its path could not be read. An administrator'
-                    " can check with the same command."
-                )
             return False
         operations = ("create", "update") if request.operation == "write" else (request.operation,)
         declared = [

@@ -19,7 +19,10 @@ _NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
     (errors.Unauthenticated, "run `holdfast login`, or set HOLDFAST_TOKEN to a valid token"),
     (
         errors.PermissionDenied,
-        "add -output-policy to print the required policy, and ask an administrator to grant it",
+        (
+            "add -output-policy to print the required policy, or run `holdfast policy why-denied` to see the"
+            " deciding rule"
+        ),
     ),
     (errors.Uninitialized, "run `holdfast operator init` once, then `holdfast operator unseal` on each node"),
     (errors.Sealed, "run `holdfast operator unseal` on this node, or select another node with -address"),

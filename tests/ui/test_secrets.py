@@ -402,18 +402,6 @@ def test_single_path_policy_opens_secret(ui: Ui, api: Api) -> None:
     assert get(api, "narrow/dropbox") == {"key": "replaced"}
 
 
-@pytest.mark.exhaustive
-@pytest.mark.parametrize("pattern", ["apps/metadata/plus/*", "apps/+/plus/*", "+/+/plus/*"])
-def test_granted_folder_is_offered_and_searched(ui: Ui, api: Api, pattern: str) -> None:
-    put(api, "plus/thimble", pin="1357")
-    token = api.create_token("plus", f'path "{pattern}" {{ capabilities = ["read", "list"] }}')
-    page = ui.open("/secrets/apps/", token=token)
-    expect(page.locator(".open-path a")).to_have_text(["plus/"])
-    page.keyboard.press("Control+k")
-    page.keyboard.type("thimble")
-    expect(page.get_by_role("option", name="apps/plus/thimble")).to_be_visible()
-
-
 def test_share_link_opens_once_without_login(ui: Ui, api: Api) -> None:
     put(api, "shared", pin="2468")
     page = ui.open("/secrets/apps/shared")

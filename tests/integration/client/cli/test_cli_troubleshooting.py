@@ -41,21 +41,6 @@ def test_permission_error_leads_to_missing_rule(holdfast: Command) -> None:
     assert "read sys/mounts: DENIED" in holdfast("policy why-denied -policies=billing sys/mounts").out
 
 
-def test_denied_user_can_follow_advice(holdfast: Command) -> None:
-    token = holdfast("token create -policy=explainer -field=token").out
-    line = "policy why-denied -policies=default secret/data/billing/db"
-    advice = holdfast(line, HOLDFAST_TOKEN=token, code=2).err.partition("Next:")[2]
-    assert "-output-policy" in advice
-    assert "why-denied" not in advice
-    printed = holdfast(f"{line} -output-policy", HOLDFAST_TOKEN=token)
-    assert 'path "sys/why-denied"' in printed.out
-    assert 'may also need "sudo"' in printed.err
-    checked = holdfast(f"{line} -output-policy")
-    assert not checked.err
-    holdfast("policy write explainer -", stdin=checked.out)
-    holdfast(line, HOLDFAST_TOKEN=token)
-
-
 def test_members_command_lists_nodes(holdfast: Command) -> None:
     assert holdfast("operator members").out.splitlines()[0] == holdfast("operator raft list-peers").out.splitlines()[0]
 

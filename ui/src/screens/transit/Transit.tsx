@@ -78,7 +78,7 @@ function KeyList({ mount }: { mount: string }) {
         </AllowedUnder>
       </div>
       <Card flush>
-        <Async query={keys} denied={{ title: "You cannot list the keys", advice: "To use a key, open it by name." }}>
+        <Async query={keys}>
           {(data) => (
             <Table
               key={filter}
@@ -183,10 +183,7 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
         </LinkButton>
       </div>
       <Card title={name} actions={actions}>
-        <Async
-          query={stored}
-          denied={{ title: "You cannot read this key's settings", advice: "Using the key does not require them." }}
-        >
+        <Async query={stored}>
           {(data) => (
             <Details
               items={[
