@@ -7,6 +7,7 @@ tests/install-system-deps.
 
 import functools
 import os
+import pwd
 import shutil
 import subprocess
 import sys
@@ -54,7 +55,7 @@ _FILES = {
 def require(name: str) -> str:
     """Return the path of a program, or skip the calling test if it is absent.
 
-    Two names are privileges: "root", and "namespaces" for root or unprivileged user namespaces."""
+    Three names are privileges: "root", "login shell", and "namespaces" for root or unprivileged user namespaces."""
     found = _find(name)
     if found is None:
         pytest.skip(_NEEDS + name)
@@ -64,6 +65,9 @@ def require(name: str) -> str:
 def _find(name: str) -> str | None:
     if name == "root":
         return name if os.geteuid() == 0 else None
+    if name == "login shell":
+        shell = pwd.getpwuid(os.geteuid()).pw_shell
+        return None if Path(shell).name in ("nologin", "false") else shell
     if name == "namespaces":
         return name if _can_create_namespaces() else None
     if name in _FILES:

@@ -36,6 +36,7 @@ def describe(option: str, path: Path) -> str:
 @contextmanager
 def sshd(folder: Path, port: int) -> Iterator[None]:
     """Run sshd on loopback until the block ends. It accepts user certificates from the CA in `folder/ca.pub`."""
+    require("login shell")
     if os.geteuid() == 0:
         Path("/run/sshd").mkdir(exist_ok=True)  # sshd requires this directory
     (folder / "sshd_config").write_text(f"""
