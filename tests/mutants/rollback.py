@@ -33,7 +33,7 @@ MUTANTS = (
         "preflight_shows_secret_values",
         "a credential is printed",
         Edit("client/migration/verification/values.py", "_format", "_SECRET_NAME.search(name)", "False"),
-        ("tests/unit/client/migration/test_difference_values.py",),
+        ("tests/unit/client/migration/test_difference_values.py::test_no_parameter_that_is_declared_secret_is_shown",),
     ),
     Mutant(
         "rollback_restores_spent_token_uses",

@@ -56,7 +56,9 @@ def test_ci_runs_every_suite_without_its_exhaustive_tests() -> None:
     command = subprocess.check_output(make, cwd=ROOT, env={}, text=True)
     assert f'-m "{MARKERS}"' in command
     suites = {file.relative_to(ROOT).parts[1] for file in tracked("tests/*/test_*.py")}
-    assert set(re.findall(r"tests/(\w+)", command)) == suites - {"pods", "systemd"}, "the release check runs these"
+    assert set(re.findall(r"tests/(\w+)", command)) == suites - {"azure_clients", "pods", "systemd"}, (
+        "the release check runs these"
+    )
 
 
 def test_github_workflow_passes_actionlint() -> None:
