@@ -20,10 +20,10 @@ from holdfast.core.audit.table import TABLE_PATH, Device
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError, Unimplemented
-from holdfast.server.audit_search import SearchPeers
 from holdfast.server.audit_settings import DeviceSettings
-from holdfast.server.forwarding import call_member
-from holdfast.server.limits import TRANSFER_TIMEOUT_S
+from holdfast.server.members.audit_search import SearchPeers
+from holdfast.server.members.forwarding import call_member
+from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import decode_message

@@ -20,8 +20,8 @@ from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
-from holdfast.server import preflight
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
+from holdfast.server.configuration import preflight
 from holdfast.server.service.certificates import CertificateValidity
 from holdfast.server.service.checks import FailedCheck
 

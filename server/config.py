@@ -1,6 +1,6 @@
 """The schema of node.yaml.
 
-`config_file.py` parses and validates the file. `preflight.py` checks that the files and addresses in it are usable.
+`config_file.py` parses and validates the file. `configuration/preflight.py` checks the files and addresses in it.
 """
 
 from __future__ import annotations
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from holdfast.core.assembly import Settings
 
 # A throw-away cluster belongs to the chaos harness or to a drill. Only there may the node's user inspect its process
-# (`process.py`). node.yaml and the data folder (`identity.py`) must agree, so a configuration change cannot turn a
-# production data folder into a throw-away one, or the reverse.
+# (`process/setup.py`). node.yaml and the data folder (`process/identity.py`) must agree, so a configuration change
+# cannot turn a production data folder into a throw-away one, or the reverse.
 
 
 class ChaosSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -338,7 +338,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     vault_mode: bool = False  # for a new cluster; see core/vault_mode/
     outbound_proxy: ProxySettings | None = None
     plugins: tuple[str, ...] = ()  # see server/plugins.py
-    plugin_directory: str = ""  # this and the next six: see server/binary_plugins.py
+    plugin_directory: str = ""  # this and the next six: see server/configuration/binary_plugins.py
     plugin_user: str = ""
     plugin_allow_node_user: bool = False
     plugin_allowed_env: tuple[str, ...] = ()

@@ -60,8 +60,8 @@ from holdfast.server.config import (
     parse_address,
     shutdown_delay_s,
 )
+from holdfast.server.configuration.risks import node_risks
 from holdfast.server.initialization import settings as initialize_settings
-from holdfast.server.risks import node_risks
 from holdfast.server.snapshots import snapshot_config
 from holdfast.server.vault_config.reader import Note, Severity
 

@@ -30,9 +30,9 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.config import NodeConfig, election_timeout_s
 from holdfast.server.config_file import load
-from holdfast.server.event_loop import run_loop
-from holdfast.server.exits import EXIT_FATAL
-from holdfast.server.process import DataFolder, harden, tune_garbage_collector
+from holdfast.server.process.event_loop import run_loop
+from holdfast.server.process.exits import EXIT_FATAL
+from holdfast.server.process.setup import DataFolder, harden, tune_garbage_collector
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.keys import KeyClass, frame
 from holdfast.storage.rocksdb import RocksStore

@@ -17,8 +17,8 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.proto.errors import HoldfastError, NoSpace
-from holdfast.server.limits import TRANSFER_TIMEOUT_S
-from holdfast.server.process import DataFolder
+from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
+from holdfast.server.process.setup import DataFolder
 
 BACK = 1.1
 """Hysteresis: free space must reach this multiple of the reserve before the node stops reporting low space."""

@@ -19,7 +19,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, Unimplemented
-from holdfast.server.member_version import query_supported_level
+from holdfast.server.members.member_version import query_supported_level
 from holdfast.server.sys import sys_mount
 from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.feature_level import NEWEST_LEVEL, SEAL_KEY, FeatureLevel, level_of, with_level

@@ -15,7 +15,7 @@ from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.inconsistencies import reports
 from holdfast.proto.errors import Conflict, Unavailable, Unimplemented
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.inconsistency import Inconsistency

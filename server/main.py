@@ -18,10 +18,10 @@ import click
 import holdfast
 from holdfast.common import insecure, proxy
 from holdfast.proto.errors import Fatal, HoldfastError
-from holdfast.server.convert import config_commands
+from holdfast.server.configuration.convert import config_commands
 from holdfast.server.diagnose.command import diagnose
-from holdfast.server.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.join.command import join
+from holdfast.server.process.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.recovery.command import recover
 from holdfast.server.rollback.command import rollback, rollback_forecast
 from holdfast.server.upgrade.command import upgrade_review
@@ -276,7 +276,7 @@ def _load(path: Path, warn: Callable[[str], None]) -> NodeConfig:
     from datetime import UTC, datetime
 
     from holdfast.server.config_file import load
-    from holdfast.server.preflight import check
+    from holdfast.server.configuration.preflight import check
 
     config = load(path, warn=warn)
     check(config, file=path, now=datetime.now(UTC))
@@ -300,7 +300,7 @@ def _run_dev(log_flags: Mapping[str, str], **options: Any) -> NoReturn:
     _prepare_process()
     from holdfast.server.config import LogConfig
     from holdfast.server.dev import DevOptions, run_dev
-    from holdfast.server.event_loop import run_loop
+    from holdfast.server.process.event_loop import run_loop
 
     insecure.export(forbid=False)
     run = run_dev(DevOptions(log=_log_config(LogConfig(), log_flags), **options), echo=click.echo)
@@ -317,9 +317,9 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     from holdfast.common.network.libraries import route_urllib3
     from holdfast.common.network.resolver import NODE_NAMES
     from holdfast.server.config import outbound_proxy
-    from holdfast.server.event_loop import run_loop
     from holdfast.server.lifecycle import run
     from holdfast.server.memory import lock_memory
+    from holdfast.server.process.event_loop import run_loop
     from holdfast.server.telemetry.logging import configure
 
     if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):
@@ -344,7 +344,7 @@ def _prepare_process(*, inspectable: bool = False) -> None:
     # Stop gRPC's C core from logging to stderr and installing fork handlers. It reads these variables on import.
     os.environ.setdefault("GRPC_VERBOSITY", "NONE")
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
-    from holdfast.server.process import harden
+    from holdfast.server.process.setup import harden
 
     harden(inspectable=inspectable)
 

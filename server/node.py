@@ -78,14 +78,13 @@ from holdfast.gateways.grpc.seal_provider_service import SealProviderService
 from holdfast.gateways.grpc.snapshot_service import SnapshotService
 from holdfast.gateways.grpc.sys_service import SysService
 from holdfast.proto.errors import Fatal, HoldfastError, NotLeader, Unavailable, Uninitialized
-from holdfast.server import binary_plugins, identity, plugins
+from holdfast.server import plugins
 from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.azure_vault.engine import AzureVaultEngine
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_app import build_client_app, build_interceptor
-from holdfast.server.client_count import ClientCount
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.clock_sync import ClockSync
 from holdfast.server.config import (
@@ -98,10 +97,9 @@ from holdfast.server.config import (
     raft_timing,
     shutdown_delay_s,
 )
-from holdfast.server.destinations import ClusterDestinations
+from holdfast.server.configuration import binary_plugins
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
-from holdfast.server.forwarding import PeerForwarder, serve_forwarded, serve_reads, serve_submissions
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.server.initialization.progress import InitializationGate
@@ -109,11 +107,15 @@ from holdfast.server.initialization.service import SelfInitialization
 from holdfast.server.initialization.survey import Survey
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.join.service import Joining
-from holdfast.server.limits import TRANSFER_TIMEOUT_S
-from holdfast.server.member_status import MemberStatus, MemberStatuses
+from holdfast.server.members.client_count import ClientCount
+from holdfast.server.members.destinations import ClusterDestinations
+from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded, serve_reads, serve_submissions
+from holdfast.server.members.member_status import MemberStatus, MemberStatuses
 from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.peer_certificates import PeerCertificate
-from holdfast.server.process import DataFolder
+from holdfast.server.process import identity
+from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
+from holdfast.server.process.setup import DataFolder
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server import pki
 from holdfast.server.config import GENERATED_SECRET, ConfigError, NodeConfig
-from holdfast.server.private_files import readable_by_all
+from holdfast.server.configuration.private_files import readable_by_all
 
 SECRET_LENGTH_MIN = 32
 """The minimum length of a cluster secret. A peer certificate lets anyone test guesses offline."""

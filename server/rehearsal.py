@@ -28,8 +28,8 @@ from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.server import config_file, dev
 from holdfast.server.audit_settings import DiscardingAuditSettings
 from holdfast.server.config import ConfigError, LogConfig, NodeConfig
-from holdfast.server.event_loop import run_loop
 from holdfast.server.lifecycle import run
+from holdfast.server.process.event_loop import run_loop
 from holdfast.server.telemetry.logging import configure
 
 _ADOPTED = ("default_lease_ttl", "max_lease_ttl", "insecure_settings", "plugin_allowed_env", "plugin_allow_args")

@@ -7,10 +7,10 @@ a field of the configuration, so it survives log compaction and is included in s
 A node checks the lineage of a peer that it dials before it sends a byte:
 - If the peer's lineage is equal to its own or a prefix of it, the node proceeds. A joining node is behind until it has
   caught up.
-- If the peer's lineage extends its own, this node was excluded. It marks its data directory (`server/identity.py`),
-  stops with a Fatal, and never starts with this data again, whether or not a peer is reachable. Excluded nodes dial all
-  members of their own configuration, including the recovered one, as soon as they start and before they can elect a
-  leader. See the exceptions below.
+- If the peer's lineage extends its own, this node was excluded. It marks its data directory
+  (`server/process/identity.py`), stops with a Fatal, and never starts with this data again, whether or not a peer is
+  reachable. Excluded nodes dial all members of their own configuration, including the recovered one, as soon as they
+  start and before they can elect a leader. See the exceptions below.
 - If neither lineage is a prefix of the other, two survivors were recovered separately. The session is rejected, and the
   node logs `cluster_recovered_apart`.
 

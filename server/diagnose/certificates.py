@@ -16,10 +16,10 @@ from cryptography.x509.oid import NameOID
 
 from holdfast.server.certificate_reload import EXPIRY_WARNING
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate, parse_address
+from holdfast.server.configuration.private_files import in_kubernetes_volume
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
 from holdfast.server.peer_certificates import check_secret
 from holdfast.server.pki import issued_by
-from holdfast.server.private_files import in_kubernetes_volume
 
 _RENEW = (
     "renew the certificate on the host with the CA key (holdfastd certs renew), install it, and send the node SIGHUP"

@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
-from holdfast.server import identity
 from holdfast.server.config import NodeConfig, parse_address
 from holdfast.server.diagnose.locks import held_by_a_process
 from holdfast.server.diagnose.node_status import NodeStatus, ask
+from holdfast.server.process import identity
 
 
 class Result(enum.StrEnum):

@@ -65,7 +65,7 @@ def inspect(data_dir: Path, out: Path | None, style: str) -> None:
     Example:
       holdfastd recover inspect --data-dir /var/lib/holdfast --out node-4.json
     """
-    from holdfast.server.process import harden
+    from holdfast.server.process.setup import harden
     from holdfast.server.recovery import data_folders
     from holdfast.server.recovery.report import survivor_data, survivor_text
 
@@ -89,7 +89,7 @@ def plan(data_dirs: tuple[Path, ...], reports: tuple[Path, ...], style: str) -> 
       holdfastd recover plan --data-dir ./node-4/data --data-dir ./node-5/data
     """
     from holdfast.cluster.raft.recovery import plan as compare
-    from holdfast.server.process import harden
+    from holdfast.server.process.setup import harden
     from holdfast.server.recovery import data_folders
     from holdfast.server.recovery.report import plan_data, plan_text
 
@@ -131,7 +131,7 @@ def apply(
       holdfastd recover apply --data-dir /var/lib/holdfast node-5.json
       holdfastd recover apply --data-dir ./node-4/data --data-dir ./node-5/data --confirm production
     """
-    from holdfast.server.process import harden
+    from holdfast.server.process.setup import harden
     from holdfast.server.recovery import data_folders
     from holdfast.server.recovery.report import plan_text, question, recovered_data, recovered_text
 

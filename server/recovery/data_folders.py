@@ -26,9 +26,9 @@ from holdfast.cluster.raft.snapshot_install import reconcile
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, Fatal, InvalidArgument
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
-from holdfast.server import identity
 from holdfast.server.config import parse_address
-from holdfast.server.process import DataFolder
+from holdfast.server.process import identity
+from holdfast.server.process.setup import DataFolder
 from holdfast.storage.decoding import MALFORMED
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.rocksdb_home import RocksHome

@@ -27,7 +27,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.audit import Auditing
 from holdfast.server.config import NodeConfig
-from holdfast.server.member_version import query_supported_level, serve_supported_level
+from holdfast.server.members.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.activation import read_api_authority
 from holdfast.server.replication.connections import route_writes
 from holdfast.server.replication.filters import PathFilters

@@ -14,7 +14,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.needs import Need
 from holdfast.proto.errors import HoldfastError, Sealed, Unimplemented
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.server.requirements.host import Host, Unmet
 from holdfast.server.requirements.stored import Requirement, StoredRequirements
 from holdfast.storage.barrier import Barrier

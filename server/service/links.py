@@ -10,7 +10,7 @@ import structlog
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus, PeerProgress
 from holdfast.proto.errors import HoldfastError, Overloaded, Unimplemented
-from holdfast.server.member_status import STATUS_CALL
+from holdfast.server.members.member_status import STATUS_CALL
 from holdfast.server.service.checks import Check, FailedCheck
 
 EVERY_S = 5.0

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from holdfast.cluster.raft.autopilot import AutopilotState, majority
 from holdfast.cluster.raft.consensus import Consensus, PeerProgress
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server.member_status import MemberStatus
+from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.service.checks import FailedCheck
 from holdfast.server.service.reasons import Reason
 from holdfast.server.service.tolerance import limit_tolerance

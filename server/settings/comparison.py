@@ -11,7 +11,7 @@ from prometheus_client.registry import Collector
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.replication import Replication
-from holdfast.server.member_status import MemberStatus
+from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.settings.scopes import REPLICATED_AUDIT, find_differing
 
 EVERY_S = 5.0

@@ -16,7 +16,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.server.member_status import MemberStatus
+from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
 
 _NEVER = "0001-01-01T00:00:00Z"

@@ -13,7 +13,7 @@ from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.gateways.common.health import SERVING_STATES, HealthReport
 from holdfast.proto.errors import Fatal, HoldfastError
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.server.service.members import MemberHealth
 from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.sys import sys_mount

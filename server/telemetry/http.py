@@ -19,7 +19,7 @@ import structlog
 
 from holdfast.gateways.common.health import HEALTH_STATUS, HealthReport
 from holdfast.server.config import Address, TlsFiles
-from holdfast.server.limits import HTTP_CONNECTIONS_MAX, HTTP_HEAD_BYTES_MAX, HTTP_TIMEOUT_S
+from holdfast.server.process.limits import HTTP_CONNECTIONS_MAX, HTTP_HEAD_BYTES_MAX, HTTP_TIMEOUT_S
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
 
 log = structlog.stdlib.get_logger(__name__)

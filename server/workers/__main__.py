@@ -27,7 +27,7 @@ def main() -> NoReturn:
         sys.exit(1)
     gc.set_threshold(100_000)  # imports create many objects, none of them garbage
 
-    from holdfast.server.event_loop import run_loop
+    from holdfast.server.process.event_loop import run_loop
     from holdfast.server.workers.worker import run
 
     sys.exit(run_loop(run(link)))

@@ -18,7 +18,7 @@ from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.quotas.token_buckets import Exhausted, Limit
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import HoldfastError, NoLeader, Sealed
-from holdfast.server.forwarding import encode_request, unpack_outcome
+from holdfast.server.members.forwarding import encode_request, unpack_outcome
 from holdfast.server.workers.link import Link
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition, Record

@@ -26,7 +26,7 @@ from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App
 from holdfast.gateways.common.shedding import RETRY_AFTER_MS, WAITING_MAX, Lane
 from holdfast.proto.errors import Overloaded, Unavailable
-from holdfast.server.forwarding import decode_request, pack_outcome
+from holdfast.server.members.forwarding import decode_request, pack_outcome
 from holdfast.server.workers.link import Link
 from holdfast.server.workers.messages import NodeHints
 from holdfast.storage import compatibility

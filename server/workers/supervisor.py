@@ -25,7 +25,7 @@ from holdfast.proto.errors import Fatal, HoldfastError, from_wire
 from holdfast.server.audit_settings import OwnPaths
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import NodeConfig, SealSettings
-from holdfast.server.forwarding import Handle
+from holdfast.server.members.forwarding import Handle
 from holdfast.server.telemetry.log_lines import LineSink
 from holdfast.server.workers.messages import Assignment
 from holdfast.server.workers.metrics import WorkerMetrics

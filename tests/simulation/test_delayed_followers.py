@@ -13,7 +13,7 @@ from support.simulated_worker import SimulatedWorker
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.request import Consistency, Operation, Request
 from holdfast.proto.errors import NotFound, Overloaded, Sealed, Unauthenticated
-from holdfast.server.forwarding import CORE_BATCH, CORE_READ
+from holdfast.server.members.forwarding import CORE_BATCH, CORE_READ
 
 SECRET = "secret/data/slow"
 PUT = {"data": {"n": 1}}

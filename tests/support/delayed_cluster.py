@@ -12,7 +12,7 @@ from support.replication_sim.cluster import Cluster
 
 from holdfast.cluster.raft.outbox import Job, OnJobDone
 from holdfast.core.request import Response
-from holdfast.server.forwarding import CORE_READ
+from holdfast.server.members.forwarding import CORE_READ
 
 ROUND_TRIP_S = 0.07
 SYNC_S = 0.5

@@ -24,7 +24,7 @@ from support.replication_sim.network import Network
 
 from holdfast.core.request import Response
 from holdfast.proto.errors import HoldfastError, NotFound, OutcomeUnknown, Unauthenticated
-from holdfast.server.forwarding import CORE_BATCH, CORE_REQUEST
+from holdfast.server.members.forwarding import CORE_BATCH, CORE_REQUEST
 
 NAMES = ("n1", "n2", "n3")
 SECRETS = ("a", "b", "c")

@@ -24,7 +24,7 @@ from holdfast.gateways.azure.config import AzureConfig
 from holdfast.gateways.azure.gateway import AzureGateway
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.proto.errors import OutcomeUnknown
-from holdfast.server.forwarding import decode_request, encode_request
+from holdfast.server.members.forwarding import decode_request, encode_request
 from holdfast.storage.batch import MAX_BATCH_BYTES, Batch, Put
 from holdfast.storage.keyring import Keyring
 

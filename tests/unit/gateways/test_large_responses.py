@@ -21,7 +21,7 @@ from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.proto.v1 import logical_pb2
-from holdfast.server.forwarding import PeerForwarder, serve_forwarded
+from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded
 from holdfast.storage.transaction import Transaction
 
 ARRAYS = b'{"ttl":"1h","b":[1e-07' + b",[]" * 5000 + b"]}"

@@ -23,7 +23,7 @@ EXCEPTIONS = {
     # A protocol fixes the text: RFC 8628's codes, Vault's warning about ignored parameters, and an error of 0.2.0.
     "client/cli/login/browser.py:_log_in_by_device_code",
     "gateways/vault/vault_mode.py:_has_only_advice",
-    "server/forwarding.py:_request",
+    "server/members/forwarding.py:_request",
     # These only avoid printing the same text twice.
     "client/cli/errors.py:_is_shown",
     "client/cli/run.py:_refresh",

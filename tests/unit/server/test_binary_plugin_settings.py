@@ -8,9 +8,9 @@ import yaml
 
 from holdfast.core.plugin.binary import catalog
 from holdfast.proto.errors import InvalidArgument
-from holdfast.server import binary_plugins
 from holdfast.server.config import ConfigError
 from holdfast.server.config_file import convert, parse
+from holdfast.server.configuration import binary_plugins
 from holdfast.server.vault_config import translate
 
 NODE = {

@@ -13,7 +13,7 @@ from support.front_end import Switchboard
 from holdfast.core.pipeline import response_codec
 from holdfast.core.request import Consistency, Operation, RawBody, Request, RequestId, Response
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotLeader, OutcomeUnknown
-from holdfast.server.forwarding import (
+from holdfast.server.members.forwarding import (
     CORE_REQUEST,
     PeerForwarder,
     decode_request,

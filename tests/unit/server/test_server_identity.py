@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.server import identity
 from holdfast.server.config import ConfigError
+from holdfast.server.process import identity
 
 
 @pytest.mark.parametrize("made_as", [False, True])

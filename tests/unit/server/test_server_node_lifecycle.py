@@ -9,9 +9,9 @@ from holdfast.client.local_node import free_ports
 from holdfast.proto.errors import StorageFailed
 from holdfast.server import lifecycle
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, TlsFiles, cache_bytes
-from holdfast.server.exits import EXIT_FATAL
 from holdfast.server.node import Node
 from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.process.exits import EXIT_FATAL
 
 
 @pytest.fixture

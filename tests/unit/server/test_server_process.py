@@ -9,7 +9,7 @@ from support.prerequisites import require
 
 LOWERED = """
 import resource
-from holdfast.server.process import harden
+from holdfast.server.process.setup import harden
 _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
 resource.setrlimit(resource.RLIMIT_NOFILE, (256, min(most, 4096) if most > 0 else 4096))
 harden()
@@ -25,7 +25,8 @@ def test_open_file_limit_is_raised() -> None:
 
 def test_only_disposable_node_is_dumpable() -> None:
     script = (
-        "import ctypes, sys\nfrom holdfast.server.process import harden\nharden({})\nprint(ctypes.CDLL(None).prctl(3))"
+        "import ctypes, sys\nfrom holdfast.server.process.setup import harden\n"
+        "harden({})\nprint(ctypes.CDLL(None).prctl(3))"
     )
     for given, dumpable in (("", "0"), ("inspectable=True", "1")):
         done = subprocess.run([sys.executable, "-c", script.format(given)], capture_output=True, text=True, check=True)
@@ -36,7 +37,7 @@ def test_a_data_folder_of_another_owner_is_used_if_it_is_writable(tmp_path: Path
     setpriv, _ = require("setpriv"), require("root")
     os.chown(tmp_path, 65534, os.getgid())
     tmp_path.chmod(0o2775)  # as Kubernetes' fsGroup leaves a volume
-    script = "import sys, pathlib\nfrom holdfast.server.process import DataFolder\n"
+    script = "import sys, pathlib\nfrom holdfast.server.process.setup import DataFolder\n"
     script += "DataFolder(pathlib.Path(sys.argv[1])).__enter__()"
     subprocess.run([setpriv, "--bounding-set=-all", sys.executable, "-c", script, tmp_path], check=True)
     assert (tmp_path / "lock").stat().st_mode & 0o777 == 0o600

@@ -10,8 +10,8 @@ from support.front_end import Port, Switchboard, one_node
 
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import InvalidArgument, OutcomeUnknown, Unimplemented
-from holdfast.server import released_actions
-from holdfast.server.forwarding import PeerForwarder
+from holdfast.server.members import released_actions
+from holdfast.server.members.forwarding import PeerForwarder
 from holdfast.server.telemetry.metrics import Metrics
 
 ORDER = bytes.fromhex(

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 from holdfast.gateways.common.health import HealthState
 from holdfast.server import pki
 from holdfast.server.config import ApiConfig, ClusterConfig, ListenerConfig, NodeConfig, TlsFiles
-from holdfast.server.member_status import MemberStatus
+from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.service import backup_target
 from holdfast.server.service.backup_target import BackupTargetMonitor
 from holdfast.server.service.certificates import CertificateValidity

@@ -29,7 +29,7 @@ from holdfast.proto.errors import (
     Unavailable,
     Unimplemented,
 )
-from holdfast.server.member_status import STATUS_CALL, MemberStatus
+from holdfast.server.members.member_status import STATUS_CALL, MemberStatus
 from holdfast.storage.transaction import Transaction
 
 RAFT = "sys/storage/raft"

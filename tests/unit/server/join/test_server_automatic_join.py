@@ -19,9 +19,10 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
-from holdfast.server import pki, preflight
+from holdfast.server import pki
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.config_file import parse
+from holdfast.server.configuration import preflight
 from holdfast.server.join import automatic
 from holdfast.server.node import Node
 from holdfast.server.peer_certificates import PeerCertificate, derive_authority

@@ -16,10 +16,10 @@ from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.recovery import Plan, plan
 from holdfast.cluster.raft.restore import Restoration
 from holdfast.proto.errors import AlreadyExists, Corruption, FailedPrecondition, InvalidArgument
-from holdfast.server import identity
 from holdfast.server.config import ConfigError
-from holdfast.server.identity import Identity
-from holdfast.server.process import DataFolder
+from holdfast.server.process import identity
+from holdfast.server.process.identity import Identity
+from holdfast.server.process.setup import DataFolder
 from holdfast.server.recovery import data_folders
 from holdfast.server.recovery.report import plan_text
 from holdfast.storage.rocksdb import RocksStore

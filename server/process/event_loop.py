@@ -11,7 +11,7 @@ from typing import Any
 
 import uvloop
 
-from holdfast.server.exits import EXIT_FATAL
+from holdfast.server.process.exits import EXIT_FATAL
 
 
 def run_loop(work: Coroutine[Any, Any, int]) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.cluster.peer.calls import PeerCalls
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 
 _CALL = "replication.knows"

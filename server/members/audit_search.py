@@ -12,7 +12,7 @@ from holdfast.core.audit_search.lines import GROUP_FIELDS, finds_unanswered
 from holdfast.core.audit_search.messages import OUTCOMES, Gap, GapReason, Query, Result
 from holdfast.core.audit_search.node import KILL_AFTER_S, NodeSearch
 from holdfast.proto.errors import Fatal, Unimplemented
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.storage.decoding import decode_message
 
 SEARCH_CALL = "audit-search"

@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.proto.errors import HoldfastError
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.server.service.checks import FailedCheck
 
 STATUS_CALL = "member.status"

@@ -18,7 +18,7 @@ from holdfast.common.json_codec import dumps, is_expensive_value, loads
 from holdfast.core.pipeline import response_codec
 from holdfast.core.request import AuditedHeader, Consistency, Operation, Request, RequestId, Response
 from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, OutcomeUnknown, Unimplemented
-from holdfast.server import released_actions
+from holdfast.server.members import released_actions
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.decoding import MALFORMED
 

@@ -10,7 +10,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.client_count.collector import ClientCollector
 from holdfast.core.client_count.recorder import TIMEOUT_S, ClientRecorder
 from holdfast.proto.errors import Unavailable
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.storage.barrier import Barrier
 
 NEW_CLIENTS = "core.clients"

@@ -20,7 +20,7 @@ from holdfast.core.outbound.engine import DESTINATIONS_MAX, WORST_FIRST, Reports
 from holdfast.core.outbound.fallback_log import Observation, find_in_use
 from holdfast.core.outbound.resources import resources
 from holdfast.proto.errors import Fatal, HoldfastError
-from holdfast.server.forwarding import call_member
+from holdfast.server.members.forwarding import call_member
 from holdfast.server.workers.supervisor import QUERY_S, Supervisor
 from holdfast.storage.decoding import decode_message
 
