@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.mysql import mysql_server
-from support.nosql import mongodb_server, valkey_server
-from support.postgres import postgres
 from support.running import running_cluster
+from support.servers.mysql import mysql_server
+from support.servers.nosql import mongodb_server, valkey_server
+from support.servers.postgres import postgres
 
 PAGE = Path(__file__).resolve().parents[2] / "docs/secrets-engines/database.md"
 

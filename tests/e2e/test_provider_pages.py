@@ -11,12 +11,12 @@ from pathlib import Path
 
 import ldap3
 import pytest
-from support.aws_samples import POLICY
 from support.google_cloud import google_cloud
 from support.instance_documents import ACCOUNT, DocumentSigner
-from support.moto_server import ENVIRONMENT, REGION, moto_server
 from support.running import running_cluster
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.samples.aws import POLICY
+from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 
 pytestmark = pytest.mark.slow
 

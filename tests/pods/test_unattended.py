@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 from support.contained.machine import Machine
-from support.moto_server import ENVIRONMENT, REGION
 from support.prerequisites import require
+from support.servers.moto_server import ENVIRONMENT, REGION
 
 from holdfast.cluster.seal.shares import payload_of
 from pods.kubernetes import NODE_ADDRESS

@@ -3,7 +3,7 @@
 They use maximum clock drift, members that are cut off from the leader, voter restarts at that moment, unacknowledged
 leadership transfers, slow or paused leaders, and old versions.
 
-No node may hold a lease when a leader is elected, and a lease read must see every commit (`sim_checks.py`).
+No node may hold a lease when a leader is elected, and a lease read must see every commit (`sim/checks.py`).
 """
 
 from collections.abc import Callable, Iterator
@@ -12,10 +12,10 @@ from typing import Any
 import msgspec
 import pytest
 import structlog
-from support import sim_runs
 from support.raft_machine import put
 from support.raft_simulation import SMALL
 from support.raft_world import CLOCK_SPREAD, Process, Violation, World
+from support.sim import runs as sim_runs
 
 from holdfast.cluster.raft import leader
 from holdfast.cluster.raft.admission import admit

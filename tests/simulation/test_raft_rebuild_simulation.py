@@ -6,7 +6,7 @@ import pytest
 import structlog
 from support.raft_world import Violation
 from support.rebuild_simulation import EXPECTED, Operator, run_seeds
-from support.sim_runs import quiet
+from support.sim.runs import quiet
 
 from holdfast.cluster.raft.history_guard import HistoryGuard
 

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from support import sim_runs
 from support.linearizability import Kind
 from support.raft_simulation import LONG_GRACE_S, SimulationRun
+from support.sim import runs as sim_runs
 
 SEEDS = range(4)
 

@@ -4,12 +4,12 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import structlog
-from support import sim_runs
 from support.memory_home import MemoryCopy, MemoryReception
 from support.raft_simulation import run_seed
-from support.sim_checks import PACE
-from support.sim_front import Front
-from support.sim_machines import ClientMachine
+from support.sim import runs as sim_runs
+from support.sim.checks import PACE
+from support.sim.front import Front
+from support.sim.machines import ClientMachine
 
 from holdfast.cluster.raft import raft as raft_module
 from holdfast.cluster.raft.journal import Journal

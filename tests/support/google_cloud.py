@@ -24,7 +24,7 @@ from urllib.parse import parse_qs, urlsplit
 import jwt
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
-from support.gcp_samples import ENGINE, credentials, one_key
+from support.samples.gcp import ENGINE, credentials, one_key
 
 from holdfast.engines.gcp.keys import certificate
 

@@ -15,9 +15,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
-from support import freeradius, kdc, slapd
 from support.core_node import CoreNode
-from support.gcp_samples import credentials
+from support.samples.gcp import credentials
+from support.servers import freeradius, kdc, slapd
 from support.stub_http_server import ReceivedRequest
 
 from holdfast.common.gssapi import token_for

@@ -5,7 +5,7 @@ from typing import Any
 
 import hvac
 from support.core_node import CoreNode
-from support.vault_server import VaultServer
+from support.servers.vault_server import VaultServer
 
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated
 

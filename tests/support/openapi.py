@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from support.http_node import Node
-from support.vault_server import vault_server
+from support.servers.vault_server import vault_server
 
 from holdfast.core.mounts.undeclared_parameters import Endpoint
 

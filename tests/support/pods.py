@@ -24,8 +24,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from support.kube_server import KubeServer
 from support.prerequisites import ROOT, require
+from support.servers.kube_server import KubeServer
 
 _CLONE_NEWNET = 0x40000000
 _NETWORK = "192.0.2"  # reserved for documentation

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from support.raft_world import CLOCK_SPREAD, Process, Violation, World
-from support.sim_clients import REGISTERS, Clients, Write
-from support.sim_faults import Faults
-from support.sim_filling import Filling
-from support.sim_front import GRACE_S, Front
-from support.sim_history import Model, check_clients
+from support.sim.clients import REGISTERS, Clients, Write
+from support.sim.faults import Faults
+from support.sim.filling import Filling
+from support.sim.front import GRACE_S, Front
+from support.sim.history import Model, check_clients
 
 from holdfast.cluster.raft.timing import Limits, Timing
 

@@ -16,13 +16,13 @@ from dataclasses import dataclass, field, replace
 from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_machine import member, members
-from support.sim_bounds import Bounds
-from support.sim_checks import Checks, Violation, WatchedJournal, WatchedMachine
-from support.sim_contact import Contact
-from support.sim_disk import Worker
-from support.sim_network import Chance, Network, WorldLinks
-from support.sim_released import ReleasedRaft
-from support.sim_trace import Trace
+from support.sim.bounds import Bounds
+from support.sim.checks import Checks, Violation, WatchedJournal, WatchedMachine
+from support.sim.contact import Contact
+from support.sim.disk import Worker
+from support.sim.network import Chance, Network, WorldLinks
+from support.sim.released import ReleasedRaft
+from support.sim.trace import Trace
 
 from holdfast.cluster.raft import membership, restore
 from holdfast.cluster.raft.consensus import Outcome, Role

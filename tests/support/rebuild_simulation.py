@@ -12,7 +12,7 @@ from support.memory_home import MemoryHome
 from support.memory_store import MemoryStore
 from support.raft_machine import put
 from support.raft_world import BEGINS_S, Chance, Process, Violation, World
-from support.sim_checks import Checks
+from support.sim.checks import Checks
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Role

@@ -11,7 +11,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from support import slapd
+from support.servers import slapd
 from support.vault_snapshots import RaftVault, raft_vault
 
 SECRET = "plaintext-of-a-secret"

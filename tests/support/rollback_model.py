@@ -8,8 +8,8 @@ from typing import Any
 
 import psycopg
 from cryptography import x509
-from support.postgres import CREATION, Postgres
 from support.running import eventually
+from support.servers.postgres import CREATION, Postgres
 from support.vault_snapshots import Api
 from support.vault_versions import ec_key, is_oldest
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import requests
 from support.running import Running, eventually
-from support.vault_server import kill_with_plugins, vault_command
+from support.servers.vault_server import kill_with_plugins, vault_command
 
 from holdfast.client.local_node import LOOPBACK, free_ports
 

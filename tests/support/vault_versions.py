@@ -9,9 +9,9 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.consul_server import TOKEN, Consul, consul_server
 from support.prerequisites import require
 from support.running import eventually
+from support.servers.consul_server import TOKEN, Consul, consul_server
 from support.vault_snapshots import Api, RaftVault
 
 from holdfast.common.migration.versions import TESTED_IMPORTS, TESTED_ROLLBACKS, format_number

@@ -14,9 +14,9 @@ from functools import partial
 from pathlib import Path
 
 from support.contained.machine import Machine
-from support.moto_server import ENVIRONMENT
 from support.prerequisites import ROOT
 from support.running import eventually, eventually_passes
+from support.servers.moto_server import ENVIRONMENT
 from support.tutorial_steps import check_output, steps
 
 from systemd.installations import NEW, OLD, copy_tree

@@ -7,7 +7,7 @@ from urllib.parse import urljoin
 
 from playwright.sync_api import Locator, expect
 from support.browser import Api, Ui
-from support.postgres import Postgres
+from support.servers.postgres import Postgres
 
 SPECIAL_TEXT = """@é 'a' "b" $(c) `d` ${e} $${f} %{g} %%{h} \\n, #;"""
 """Has a meaning in the shell, in the CLI's arguments and in HCL."""

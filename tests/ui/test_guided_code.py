@@ -15,10 +15,10 @@ import pytest
 from cryptography import x509
 from support.browser import Api, Ui
 from support.issuer import issuer
-from support.kube_server import ADMIN as REVIEWER_TOKEN
-from support.kube_server import kube_server
-from support.mysql import mysql_server
-from support.postgres import postgres
+from support.servers.kube_server import ADMIN as REVIEWER_TOKEN
+from support.servers.kube_server import kube_server
+from support.servers.mysql import mysql_server
+from support.servers.postgres import postgres
 from support.terraform.workspace import Workspace
 
 from .guided import CA_INPUTS, DATABASE_PASSWORD, SPECIAL_NAME, SPECIAL_TEXT, Guided, prepare_postgres

@@ -14,7 +14,7 @@ from cryptography.x509.verification import PolicyBuilder, Store
 from playwright.sync_api import Route, expect
 from support.browser import Api, Ui
 from support.issuer import issuer
-from support.postgres import postgres
+from support.servers.postgres import postgres
 
 from .guided import CA_INPUTS, DATABASE_PASSWORD, SPECIAL_NAME, Guided, prepare_postgres, quote_identifier
 

@@ -6,7 +6,7 @@ import psycopg
 import pytest
 from playwright.sync_api import expect
 from support.browser import Api, Ui
-from support.postgres import CREATION, postgres
+from support.servers.postgres import CREATION, postgres
 
 
 def test_certificate_list_by_expiry_issue_and_revoke(ui: Ui, api: Api) -> None:

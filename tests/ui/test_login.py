@@ -8,10 +8,10 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pytest
 from playwright.sync_api import Route, expect
-from support import slapd
 from support.browser import Api, Ui
 from support.issuer import issuer
 from support.running import eventually, started_cluster
+from support.servers import slapd
 
 from holdfast.core.plugin.helpers.crypto.totp import Key
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 from support.command import Holdfast
-from support.rsyslog import Rsyslog, rsyslog
 from support.running import Running, eventually
+from support.servers.rsyslog import Rsyslog, rsyslog
 
 from holdfast.client import errors
 

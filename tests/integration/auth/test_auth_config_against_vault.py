@@ -8,8 +8,8 @@ import hvac
 import pytest
 from support.client_certificates import Authority
 from support.core_node import CoreNode
-from support.samples import KEYTAB
-from support.vault_server import vault_server
+from support.samples.engines import KEYTAB
+from support.servers.vault_server import vault_server
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod

@@ -19,7 +19,7 @@ from hvac.api.auth_methods import Aws
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
 from support.instance_documents import ACCOUNT, DocumentSigner
-from support.moto_server import REGION, MotoServer, moto_server
+from support.servers.moto_server import REGION, MotoServer, moto_server
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.client.cli.login.aws import signed_request

@@ -9,7 +9,7 @@ import yaml
 from support.client_certificates import Authority, CertificateWithKey
 from support.command import Holdfast
 from support.running import Running, eventually, running_cluster
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LOOPBACK, free_ports

@@ -12,7 +12,7 @@ from structlog.testing import capture_logs
 from support.core_node import CoreNode
 from support.issuer import Issuer, issuer
 from support.login_pair import LoginPair
-from support.vault_server import VaultServer, vault_server
+from support.servers.vault_server import VaultServer, vault_server
 
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.jwt.browser import COMMAND_URI

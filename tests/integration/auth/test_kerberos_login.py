@@ -13,11 +13,11 @@ import pytest
 from structlog.testing import capture_logs
 from support.command import Holdfast
 from support.core_node import CoreNode
-from support.kdc import PASSWORD, SERVICE, Kerberos, kerberos
 from support.prerequisites import require
 from support.running import Running
-from support.slapd import BASE, PASSWORDS, SEARCHER, slapd
-from support.vault_server import vault_command
+from support.servers.kdc import PASSWORD, SERVICE, Kerberos, kerberos
+from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
+from support.servers.vault_server import vault_command
 
 from holdfast.auth.kerberos import KerberosMethod
 from holdfast.common.gssapi import token_for

@@ -8,7 +8,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.core_node import CoreNode
-from support.kube_server import ADMIN, KubeServer, kube_server
+from support.servers.kube_server import ADMIN, KubeServer, kube_server
 
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.kubernetes import KubernetesMethod

@@ -9,9 +9,9 @@ import pytest
 from support.core_node import CoreNode
 from support.login_pair import LoginPair
 from support.node.engines import mounted_node
-from support.samples import KEYTAB
-from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
-from support.vault_server import VaultServer, vault_server
+from support.samples.engines import KEYTAB
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
+from support.servers.vault_server import VaultServer, vault_server
 
 from holdfast.auth import kerberos
 from holdfast.auth.common import ldap_groups

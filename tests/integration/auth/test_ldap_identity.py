@@ -8,9 +8,9 @@ from typing import Any
 import ldap3
 import pytest
 from support.core_node import CoreNode
-from support.samples import KEYTAB
-from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
-from support.vault_server import vault_server
+from support.samples.engines import KEYTAB
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
+from support.servers.vault_server import vault_server
 
 from holdfast.auth import kerberos
 from holdfast.auth.kerberos import KerberosMethod, TicketVerification

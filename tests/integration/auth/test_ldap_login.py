@@ -11,7 +11,7 @@ import pytest
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.node.attention import attention_paths
-from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
 
 from holdfast.auth.common import ldap_search
 from holdfast.auth.ldap import LdapMethod

@@ -9,8 +9,8 @@ from typing import Any
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
-from support.freeradius import PASSWORD, SECRET, freeradius
 from support.running import Running
+from support.servers.freeradius import PASSWORD, SECRET, freeradius
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.client import errors

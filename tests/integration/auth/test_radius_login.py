@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
-from support.freeradius import PASSWORD, SECRET, freeradius
+from support.servers.freeradius import PASSWORD, SECRET, freeradius
 
 from holdfast.auth.radius import RadiusMethod
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable

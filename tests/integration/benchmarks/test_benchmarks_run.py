@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from support.prerequisites import require
 from support.running import started_cluster
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets
 from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, PLUGIN_SERVERS

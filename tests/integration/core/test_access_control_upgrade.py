@@ -14,7 +14,7 @@ from support.client_certificates import Authority
 from support.issuer import Issuer
 from support.released import install
 from support.running import Running, eventually, running_cluster
-from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("slapd")]
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 
 import pytest
 import yaml
-from support.postgres import Postgres, postgres
 from support.running import Running, eventually, running_cluster
+from support.servers.postgres import Postgres, postgres
 
 from holdfast.benchmarks.processes import cpu_s
 from holdfast.client import Client

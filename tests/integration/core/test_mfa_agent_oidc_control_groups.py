@@ -20,8 +20,8 @@ from joserfc import jwt
 from joserfc.jwk import KeySet
 from support.command import Holdfast
 from support.running import Running, eventually
+from support.servers.vault_server import vault_command
 from support.terminal import run_in_terminal
-from support.vault_server import vault_command
 
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
-from support.postgres import postgres
 from support.running import running_cluster
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.servers.postgres import postgres
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 
 pytestmark = pytest.mark.slow
 

@@ -6,10 +6,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from support import slapd
 from support.client_certificates import Authority
 from support.differential import Servers, Session
 from support.issuer import issuer
+from support.servers import slapd
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 METHODS = "userpass approle jwt oidc cert ldap kubernetes aws azure gcp github radius kerberos"

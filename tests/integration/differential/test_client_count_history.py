@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from support.client_count import CountingNode
 from support.running import eventually
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import RaftVault, raft_vault
 
 from holdfast.core.client_count.settings import format_time, month_of, start_of

@@ -5,12 +5,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from support import gcp_samples
 from support.client_certificates import Authority
 from support.differential import Result, Servers, Session
-from support.moto_server import ENVIRONMENT, moto_server
-from support.postgres import CREATION, postgres
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.samples import gcp as gcp_samples
+from support.servers.moto_server import ENVIRONMENT, moto_server
+from support.servers.postgres import CREATION, postgres
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 
 UNUSED_URL = "https://127.0.0.1:1"
 

@@ -8,14 +8,14 @@ from pathlib import Path
 
 import pytest
 from hvac.api import secrets_engines
-from support import gcp_samples
 from support.differential import Servers
 from support.differential.hvac_calls import hvac_calls
-from support.moto_server import moto_server
-from support.pki_samples import authority, request
-from support.postgres import CREATION, postgres
-from support.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, slapd
-from support.ssh_samples import PUBLIC
+from support.samples import gcp as gcp_samples
+from support.samples.pki import authority, request
+from support.samples.ssh import PUBLIC
+from support.servers.moto_server import moto_server
+from support.servers.postgres import CREATION, postgres
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, slapd
 
 DATA = "aGVsbG8="
 UNUSED_URL = "https://127.0.0.1:1"

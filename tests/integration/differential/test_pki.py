@@ -2,7 +2,7 @@
 
 from cryptography import x509
 from support.differential import Servers, Session
-from support.pki_samples import SHA1_CSR, authority, request
+from support.samples.pki import SHA1_CSR, authority, request
 
 CSR = request("b.example.test")
 ED25519_CSR = request("b.example.test", kind="ed25519", bits=0)

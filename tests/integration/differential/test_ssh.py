@@ -1,7 +1,7 @@
 """The SSH engine."""
 
 from support.differential import Servers
-from support.ssh_samples import PUBLIC
+from support.samples.ssh import PUBLIC
 
 from holdfast.engines.ssh import keys
 

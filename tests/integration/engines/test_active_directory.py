@@ -10,8 +10,8 @@ from support.core_node import CoreNode
 from support.login_pair import LoginPair
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
-from support.samba import DOMAIN, PASSWORD, USERS, Samba, samba
-from support.vault_server import vault_server
+from support.servers.samba import DOMAIN, PASSWORD, USERS, Samba, samba
+from support.servers.vault_server import vault_server
 
 from holdfast.auth.common import ldap_groups
 from holdfast.auth.ldap import LdapMethod

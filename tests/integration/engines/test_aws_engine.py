@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.aws_samples import POLICY
 from support.core_node import CoreNode
 from support.interrupted import check_no_orphaned_credentials
-from support.moto_server import REGION, MotoServer, moto_server
 from support.node.engines import engine_node, mount_engine
 from support.node.leases import count_lease_records
+from support.samples.aws import POLICY
+from support.servers.moto_server import REGION, MotoServer, moto_server
 
 from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.aws import AwsEngine

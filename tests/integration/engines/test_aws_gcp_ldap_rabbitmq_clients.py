@@ -10,15 +10,15 @@ from typing import Any
 import hvac
 import pytest
 from support.command import Holdfast
-from support.gcp_samples import BINDINGS
 from support.google_cloud import google_cloud
 from support.hvac_clients import hvac_client
-from support.ldap_samples import CREATION, DELETION
-from support.moto_server import MotoServer, moto_server
-from support.rabbitmq_samples import VHOSTS
 from support.running import Running, eventually
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
-from support.vault_server import vault_command
+from support.samples.gcp import BINDINGS
+from support.samples.ldap import CREATION, DELETION
+from support.samples.rabbitmq import VHOSTS
+from support.servers.moto_server import MotoServer, moto_server
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.servers.vault_server import vault_command
 
 POLICY = """{
     "Version": "2012-10-17",

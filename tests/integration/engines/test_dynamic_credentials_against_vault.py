@@ -5,15 +5,15 @@ from typing import Any
 
 import pytest
 import requests
-from support.aws_samples import POLICY
 from support.core_node import CoreNode
-from support.kubernetes_samples import RULES
-from support.ldap_samples import CREATION, DELETION
-from support.moto_server import MotoServer, moto_server
 from support.node.engines import mounted_node
-from support.rabbitmq_samples import TOPICS, VHOSTS
-from support.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
-from support.vault_server import TOKEN, VaultServer, vault_server
+from support.samples.aws import POLICY
+from support.samples.kubernetes import RULES
+from support.samples.ldap import CREATION, DELETION
+from support.samples.rabbitmq import TOPICS, VHOSTS
+from support.servers.moto_server import MotoServer, moto_server
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
+from support.servers.vault_server import TOKEN, VaultServer, vault_server
 
 from holdfast.common import json_codec
 from holdfast.core.plugin import Engine

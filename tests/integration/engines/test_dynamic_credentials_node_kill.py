@@ -11,17 +11,17 @@ import hvac
 import ldap3
 import pytest
 import requests
-from support.aws_samples import POLICY
 from support.google_cloud import google_cloud
-from support.kube_server import ADMIN, kube_server
-from support.kubernetes_samples import RULES
-from support.ldap_samples import CREATION, DELETION
-from support.moto_server import moto_server
-from support.rabbitmq import ADMIN as RABBIT
-from support.rabbitmq import PASSWORD, rabbitmq
 from support.response_dropping_relay import ResponseDroppingRelay
 from support.running import DEADLINE_S, eventually, running_cluster
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.samples.aws import POLICY
+from support.samples.kubernetes import RULES
+from support.samples.ldap import CREATION, DELETION
+from support.servers.kube_server import ADMIN, kube_server
+from support.servers.moto_server import moto_server
+from support.servers.rabbitmq import ADMIN as RABBIT
+from support.servers.rabbitmq import PASSWORD, rabbitmq
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S

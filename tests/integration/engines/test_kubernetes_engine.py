@@ -9,11 +9,11 @@ from urllib.parse import urlsplit
 import jwt
 import pytest
 from support.interrupted import check_no_orphaned_credentials
-from support.kube_server import ADMIN, KubeServer, kube_server
-from support.kubernetes_samples import RULES
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.running import Running, eventually
+from support.samples.kubernetes import RULES
+from support.servers.kube_server import ADMIN, KubeServer, kube_server
 
 from holdfast.core.plugin.helpers import kubernetes_pod
 from holdfast.engines.kubernetes import KubernetesEngine

@@ -14,7 +14,7 @@ from support.azure_clients import AzureClients
 from support.command import Holdfast
 from support.hvac_clients import hvac_client
 from support.running import Running, configured, eventually, own_cluster, running_cluster
-from support.vault_server import vault_server
+from support.servers.vault_server import vault_server
 
 pytestmark = pytest.mark.slow
 

@@ -8,10 +8,10 @@ import ldap3
 import pytest
 from support.core_node import CoreNode
 from support.interrupted import check_no_orphaned_credentials
-from support.ldap_samples import CREATION, DELETION
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
-from support.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
+from support.samples.ldap import CREATION, DELETION
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 
 from holdfast.engines.ldap import LdapEngine, client
 from holdfast.engines.ldap.records import Config

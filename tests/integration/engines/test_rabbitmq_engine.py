@@ -7,8 +7,8 @@ import pytest
 from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
-from support.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
 from support.running import Running, eventually
+from support.servers.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
 
 from holdfast.engines.rabbitmq import RabbitmqEngine
 from holdfast.proto.errors import FailedPrecondition

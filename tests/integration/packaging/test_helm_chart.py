@@ -19,10 +19,10 @@ import pyrage
 import pytest
 from cryptography import x509
 from support.helm import CHART, EVERY_OPTION, NAME, NAMESPACE, HelmError, find, helm, render, run_helm
-from support.kube_server import KubeServer, kube_server
 from support.pods import Pod, StatefulSet, private_network, selects
 from support.prerequisites import require
 from support.running import eventually
+from support.servers.kube_server import KubeServer, kube_server
 
 RELEASED_CHART = Path(__file__).with_name("holdfast-0.1.0.tgz")
 """The chart of Holdfast 0.5.0."""

@@ -10,11 +10,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import api_surface, released_level_2, released_level_3, released_level_4, released_state
+from support import api_surface
 from support.command import run_cli
 from support.http_node import Node
 from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, extract, source_path
-from support.released_level_4 import node_with_plugin
+from support.released import level_2 as released_level_2
+from support.released import level_3 as released_level_3
+from support.released import level_4 as released_level_4
+from support.released import state as released_state
+from support.released.level_4 import node_with_plugin
 from support.running import Running, eventually
 from support.surface import surface
 

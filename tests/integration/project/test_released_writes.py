@@ -8,7 +8,7 @@ import pytest
 import requests
 from support.modes import SETTING
 from support.released import LAST_RELEASE
-from support.released_writes import NodePair, Parameter, node_pair
+from support.released.writes import NodePair, Parameter, node_pair
 
 pytestmark = pytest.mark.slow
 

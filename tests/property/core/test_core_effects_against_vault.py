@@ -16,7 +16,7 @@ import pytest
 import requests
 from support.core_node import CoreNode
 from support.examples import examples
-from support.vault_server import TOKEN, VaultServer, vault_server
+from support.servers.vault_server import TOKEN, VaultServer, vault_server
 
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.undeclared_parameters import Endpoint

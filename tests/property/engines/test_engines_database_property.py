@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from support.crashing_consensus import Crash, CrashingConsensus
-from support.database_samples import FakeDriver
 from support.examples import examples
 from support.node.engines import database_node, restart_node
+from support.samples.database import FakeDriver
 
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone
 from holdfast.engines.database.driver import Target

@@ -11,10 +11,10 @@ from typing import Any
 
 import ldap3
 import psycopg
-from support import ldap_samples
-from support.nosql import valkey_server
-from support.postgres import Postgres, postgres
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.samples import ldap as ldap_samples
+from support.servers.nosql import valkey_server
+from support.servers.postgres import Postgres, postgres
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 
 from holdfast.client.local import free_ports
 

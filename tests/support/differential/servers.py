@@ -13,7 +13,7 @@ from support.differential.known import GENERAL, find_problems, load_known
 from support.differential.session import Server, Session
 from support.fork_server import extend_election_timeouts
 from support.running import configure, running_cluster
-from support.vault_server import TOKEN, vault_server
+from support.servers.vault_server import TOKEN, vault_server
 
 from holdfast.client.local import LocalCluster
 

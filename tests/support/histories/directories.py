@@ -8,7 +8,7 @@ from typing import Any
 
 import ldap3
 from ldap3.utils.dn import escape_rdn
-from support import samba, slapd
+from support.servers import samba, slapd
 
 USERS = ("ada", "Bob")
 GROUPS = ("dev", "Ops", "Sales, EMEA", "Büro")

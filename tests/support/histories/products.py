@@ -12,7 +12,7 @@ from support.differential.comparison import Response
 from support.differential.servers import prepare_cluster
 from support.histories.dice import ADDRESSES
 from support.running import running_cluster
-from support.vault_server import TOKEN, vault_server
+from support.servers.vault_server import TOKEN, vault_server
 
 _TIMEOUT_S = 120
 

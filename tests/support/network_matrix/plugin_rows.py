@@ -6,14 +6,15 @@ import secrets
 from dataclasses import dataclass, replace
 from typing import Any
 
-from support import integrations, kdc, mysql, nosql, postgres
+from support import integrations
 from support.acme_client import AcmeClient
-from support.freeradius import freeradius
 from support.integrations import CASES, Case
 from support.network_matrix.cells import Call, Cell, Row
 from support.network_matrix.network import LOOPBACK
 from support.network_matrix.nodes import CallFailed, Node, retry
-from support.slapd import slapd
+from support.servers import kdc, mysql, nosql, postgres
+from support.servers.freeradius import freeradius
+from support.servers.slapd import slapd
 
 from holdfast.core.plugin import RawBody
 

@@ -7,23 +7,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from support import (
-    aws_samples,
-    database_samples,
-    gcp_samples,
-    kubernetes_samples,
-    ldap_samples,
-    rabbitmq_samples,
-    samples,
-)
 from support.acme_client import AcmeClient
 from support.client_certificates import Authority
-from support.pki_samples import PKI
 from support.races.steps import Area, Step, delete, listing, read, write
-from support.ssh_samples import SSH
-from support.totp_samples import TOTP
-from support.transform_samples import TRANSFORM
-from support.transit_samples import TRANSIT
+from support.samples import aws as aws_samples
+from support.samples import database as database_samples
+from support.samples import engines as samples
+from support.samples import gcp as gcp_samples
+from support.samples import kubernetes as kubernetes_samples
+from support.samples import ldap as ldap_samples
+from support.samples import rabbitmq as rabbitmq_samples
+from support.samples.pki import PKI
+from support.samples.ssh import SSH
+from support.samples.totp import TOTP
+from support.samples.transform import TRANSFORM
+from support.samples.transit import TRANSIT
 
 from holdfast.auth.jwt import OidcMethod
 from holdfast.core.plugin import Engine

@@ -7,10 +7,11 @@ from urllib.parse import parse_qs, urlsplit
 
 from cryptography.hazmat.primitives.hashes import SHA1
 from cryptography.hazmat.primitives.twofactor.hotp import HOTP
-from support import core_samples, samples
 from support.approvers import control_group
 from support.races.plugin_areas import steps_of
 from support.races.steps import Area, Comparison, Step, delete, listing, read, write
+from support.samples import core as core_samples
+from support.samples import engines as samples
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod

@@ -14,13 +14,13 @@ from botocore.credentials import Credentials
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from support import gcp_samples
 from support.google_cloud import GoogleCloud, google_cloud
 from support.imported_engines import recording_server
-from support.moto_server import REGION, MotoServer, moto_server
-from support.postgres import Postgres, postgres
 from support.running import eventually
-from support.slapd import MANAGER, PASSWORDS, self_signed, slapd
+from support.samples import gcp as gcp_samples
+from support.servers.moto_server import REGION, MotoServer, moto_server
+from support.servers.postgres import Postgres, postgres
+from support.servers.slapd import MANAGER, PASSWORDS, self_signed, slapd
 from support.terraform.cases import Case
 from support.vault_snapshots import Api
 

@@ -12,7 +12,7 @@ import botocore.session
 from support.api_surface import AZURE
 from support.core_node import CoreNode
 from support.declared import fitting, mounted
-from support.pki_samples import authority
+from support.samples.pki import authority
 from support.vault_guarantees.objects import DIGEST, MOUNTS, POLICY
 from support.vault_transit import GOLDEN
 

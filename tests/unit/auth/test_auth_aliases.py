@@ -15,7 +15,7 @@ import pytest
 from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.issuer import Issuer
-from support.samples import KEYTAB
+from support.samples.engines import KEYTAB
 
 from holdfast.auth import github, kerberos, kubernetes, radius
 from holdfast.auth.azure import AzureMethod

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 from support.core_node import CoreNode
 from support.issuer import issuer
-from support.samples import KEYTAB
+from support.samples.engines import KEYTAB
 
 from holdfast.auth import kerberos, kubernetes, ldap, radius
 from holdfast.auth.aws import api, documents

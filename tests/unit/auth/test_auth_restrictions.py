@@ -14,7 +14,7 @@ from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.issuer import issuer
-from support.samples import KEYTAB
+from support.samples.engines import KEYTAB
 from support.stored_state import findings
 from support.stub_http_server import stub_http_server
 

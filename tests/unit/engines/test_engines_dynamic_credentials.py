@@ -5,11 +5,11 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from support.aws_samples import FakeAws
-from support.gcp_samples import FakeGoogle, credentials, one_key
-from support.kubernetes_samples import FakeCluster
-from support.ldap_samples import CREATION, DELETION, FakeDirectory
 from support.node.engines import mounted_node
+from support.samples.aws import FakeAws
+from support.samples.gcp import FakeGoogle, credentials, one_key
+from support.samples.kubernetes import FakeCluster
+from support.samples.ldap import CREATION, DELETION, FakeDirectory
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.conformance.trial import START, Randomness

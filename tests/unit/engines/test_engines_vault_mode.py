@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 from support.node.pki import parsed
-from support.pki_samples import request
+from support.samples.pki import request
 
 from holdfast.common import http
 from holdfast.engines.gcp import GcpEngine

@@ -20,8 +20,8 @@ from support.command import Holdfast
 from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import Running, configured, eventually, running_cluster, with_leases
+from support.servers.vault_server import vault_command
 from support.stub_http_server import stub_http_server
-from support.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster, free_ports
 

@@ -14,7 +14,7 @@ import requests
 from support.command import Holdfast
 from support.prerequisites import require
 from support.running import Running, eventually
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 
 from holdfast.client.local import free_ports
 

@@ -12,7 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from support.command import Holdfast
 from support.running import Running
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 
 from holdfast.client.agent.templates import FUNCTIONS
 

@@ -15,9 +15,9 @@ from typing import Any
 import hvac
 import pytest
 from support.command import Holdfast
-from support.postgres import CREATION, Postgres, postgres
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
+from support.servers.postgres import CREATION, Postgres, postgres
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.local_node import LOOPBACK, free_ports

@@ -7,8 +7,8 @@ from typing import Any
 import boto3
 import pytest
 from support.command import Holdfast
-from support.moto_server import ENVIRONMENT, REGION, MotoServer, moto_server
 from support.running import Running
+from support.servers.moto_server import ENVIRONMENT, REGION, MotoServer, moto_server
 
 pytestmark = pytest.mark.slow
 

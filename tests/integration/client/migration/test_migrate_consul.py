@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast
-from support.consul_server import TOKEN, Consul, consul_server
-from support.moto_server import ENVIRONMENT, REGION, moto_server
 from support.prerequisites import require
 from support.rollbacks import SavedCluster
 from support.running import configured, running_cluster
-from support.vault_server import vault_command
+from support.servers.consul_server import TOKEN, Consul, consul_server
+from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

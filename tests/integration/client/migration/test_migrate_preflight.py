@@ -10,12 +10,13 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support import plugins, rabbitmq, slapd
+from support import plugins
 from support.command import Holdfast
 from support.issuer import issuer
-from support.postgres import PASSWORD, postgres
 from support.relay import RecordingRelay
 from support.running import configured, running_cluster
+from support.servers import rabbitmq, slapd
+from support.servers.postgres import PASSWORD, postgres
 from support.vault_snapshots import RaftVault, raft_vault
 
 from holdfast.client.local import free_ports

@@ -21,7 +21,7 @@ from support.fork_server import extend_election_timeouts
 from support.generated_snapshots import open_generated
 from support.rehearsal_estate import MARKUP, Estate, count_connections, estate, rule, token_with
 from support.running import configured, eventually, running_cluster
-from support.vault_server import TOKEN, vault_server
+from support.servers.vault_server import TOKEN, vault_server
 from support.vault_snapshots import raft_vault
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter

@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.command import Holdfast
 from support.running import Running, eventually, reset_cluster
-from support.vault_server import VaultServer, vault_server
+from support.servers.vault_server import VaultServer, vault_server
 
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.migration.run import migrate

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 from support.command import Holdfast, run_cli
-from support.moto_server import ENVIRONMENT, REGION, moto_server
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
-from support.vault_server import TOKEN, vault_command, vault_server
+from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
+from support.servers.vault_server import TOKEN, vault_command, vault_server
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 pytestmark = pytest.mark.slow

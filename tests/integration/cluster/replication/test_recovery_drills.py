@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.postgres import postgres
 from support.released import install
 from support.running import Running, configured, eventually, running_cluster
+from support.servers.postgres import postgres
 
 from holdfast.client import errors
 from holdfast.client.replication import DR, operation_token

@@ -9,8 +9,6 @@ from typing import Any
 import pyrage
 import pytest
 from support.command import Holdfast
-from support.moto_kms import MotoKms, moto_kms
-from support.moto_server import ENVIRONMENT, REGION
 from support.partition import partitionable_cluster
 from support.running import (
     Running,
@@ -21,7 +19,9 @@ from support.running import (
     running_cluster,
     write_probe_secret,
 )
-from support.softhsm import PIN, SoftHsm, make_softhsm
+from support.servers.moto_kms import MotoKms, moto_kms
+from support.servers.moto_server import ENVIRONMENT, REGION
+from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 from support.transit_server import TransitServer, transit_server
 
 from holdfast.client import errors

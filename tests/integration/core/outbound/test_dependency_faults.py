@@ -24,15 +24,15 @@ from support.client_certificates import Authority
 from support.core_node import CoreNode
 from support.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, Provider, running_provider
 from support.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
-from support.freeradius import freeradius
 from support.integrations import CASES, SELF_CONTAINED, Case, Mount, answer_http, directory
-from support.kdc import kerberos
-from support.mysql import mysql_server
 from support.node.attention import attention_items, attention_paths
-from support.nosql import mongodb_server, valkey_server
-from support.postgres import postgres
 from support.running import Running, configured, eventually, running_cluster
-from support.slapd import PASSWORDS, slapd
+from support.servers.freeradius import freeradius
+from support.servers.kdc import kerberos
+from support.servers.mysql import mysql_server
+from support.servers.nosql import mongodb_server, valkey_server
+from support.servers.postgres import postgres
+from support.servers.slapd import PASSWORDS, slapd
 from support.stub_http_server import stub_http_server
 
 from holdfast import auth

@@ -15,8 +15,8 @@ from support.core_node import CoreNode
 from support.faulty_peers import faulty_peer, faulty_udp_peer
 from support.integrations import directory
 from support.node.engines import database_node
-from support.postgres import Postgres, postgres
-from support.slapd import PASSWORDS, slapd
+from support.servers.postgres import Postgres, postgres
+from support.servers.slapd import PASSWORDS, slapd
 
 from holdfast.auth.ldap import LdapMethod
 from holdfast.auth.radius import RadiusMethod

@@ -10,8 +10,8 @@ from support import plugins
 from support.command import run_cli
 from support.differential.session import Server
 from support.running import configure, eventually, own_cluster
+from support.servers.vault_server import TOKEN, vault_server
 from support.terraform.workspace import Workspace
-from support.vault_server import TOKEN, vault_server
 
 from holdfast.client import errors
 from holdfast.server.config_file import load

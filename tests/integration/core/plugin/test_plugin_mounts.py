@@ -9,7 +9,7 @@ import signal
 import pytest
 from support import plugins
 from support.running import configured, eventually, read_files, running_cluster
-from support.vault_server import TOKEN, vault_server
+from support.servers.vault_server import TOKEN, vault_server
 
 POLICY = """
 path "s/data/new*" { capabilities = ["create"] }

@@ -7,8 +7,8 @@ from typing import Any
 import hvac
 import pytest
 from support.command import Holdfast
-from support.postgres import postgres
 from support.running import running_cluster
+from support.servers.postgres import postgres
 
 CONFIG = r"""write database/config/postgresql \
     plugin_name=postgresql-database-plugin \

@@ -9,9 +9,9 @@ import pymysql
 import pytest
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
-from support.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server
 from support.node.engines import database_node, read_app_secret, rotation_node
 from support.node.leases import count_lease_records
+from support.servers.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.side_effects import LATE_S

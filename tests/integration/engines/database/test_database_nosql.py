@@ -17,7 +17,7 @@ from structlog.testing import capture_logs
 from support.core_node import CoreNode
 from support.node.engines import database_node, engine_node
 from support.node.leases import count_lease_records
-from support.nosql import ADMIN, PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
+from support.servers.nosql import ADMIN, PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
 
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import DatabaseEngine

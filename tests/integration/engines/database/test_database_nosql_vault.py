@@ -13,10 +13,10 @@ import pytest
 from support.command import Holdfast
 from support.differential import Servers
 from support.differential.session import Server
-from support.nosql import PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
 from support.rollbacks import SavedCluster, cut_over
 from support.running import running_cluster
-from support.vault_server import vault_command
+from support.servers.nosql import PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault"), pytest.mark.timeout(600)]

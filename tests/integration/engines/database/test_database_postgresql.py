@@ -10,7 +10,7 @@ import pytest
 from support.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
 from support.node.leases import count_lease_records
-from support.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
+from support.servers.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.side_effects import LATE_S, Deadline

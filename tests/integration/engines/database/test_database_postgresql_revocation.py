@@ -13,7 +13,7 @@ import psycopg
 import pytest
 from support.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
-from support.postgres import CREATION, Postgres, postgres
+from support.servers.postgres import CREATION, Postgres, postgres
 
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database import DatabaseEngine, postgresql

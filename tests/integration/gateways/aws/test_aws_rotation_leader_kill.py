@@ -16,9 +16,9 @@ import psycopg
 import pytest
 from support.aws_clients import AwsAccount, RotationFunction
 from support.fork_server import extend_election_timeouts
-from support.postgres import ADMIN, PASSWORD, Postgres, postgres
 from support.response_dropping_relay import ResponseDroppingRelay
 from support.running import DEADLINE_S, Running, eventually, running_cluster
+from support.servers.postgres import ADMIN, PASSWORD, Postgres, postgres
 
 from holdfast.client.local_node import LocalNode
 

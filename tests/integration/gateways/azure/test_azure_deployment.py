@@ -24,7 +24,7 @@ from support import managed_identity
 from support.command import Holdfast
 from support.issuer import issuer
 from support.running import Running, configured, running_cluster
-from support.softhsm import PIN, make_softhsm
+from support.servers.softhsm import PIN, make_softhsm
 
 pytestmark = pytest.mark.slow
 PAGE = (Path(__file__).parents[4] / "docs/reference/azure-key-vault.md").read_text()

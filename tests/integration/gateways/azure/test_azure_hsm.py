@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from support.azure_clients import AzureClients
 from support.fork_server import extend_election_timeouts
 from support.running import Running, running_cluster
-from support.softhsm import PIN, SoftHsm, make_softhsm
+from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.client.local import LocalCluster
 

@@ -15,7 +15,7 @@ from typing import IO, Any
 import pytest
 from support.fork_server import extend_election_timeouts
 from support.running import eventually, started_cluster, with_leases
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster, free_ports
 

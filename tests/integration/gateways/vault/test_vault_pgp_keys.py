@@ -14,7 +14,7 @@ import pytest
 import requests
 from support.command import commands
 from support.running import eventually, started_cluster
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault
 
 

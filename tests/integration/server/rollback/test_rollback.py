@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from support.command import Holdfast
 from support.rollbacks import SavedCluster, cut_over
 from support.running import configured, eventually, running_cluster
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.cluster.replication.records import ReplicationState, Role

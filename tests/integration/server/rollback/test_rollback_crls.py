@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 from support.rollbacks import SavedCluster, cut_over
 from support.running import running_cluster
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, raft_vault
 
 from holdfast.server.rollback import pki, runner

@@ -11,7 +11,7 @@ import pytest
 from support.command import Holdfast
 from support.rollbacks import SavedCluster
 from support.running import eventually, running_cluster
-from support.vault_server import vault_command
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.proto.errors import FailedPrecondition

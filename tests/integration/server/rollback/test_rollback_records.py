@@ -17,8 +17,8 @@ from support import plugins
 from support.command import Holdfast
 from support.rollbacks import InterruptedVault, SavedCluster
 from support.running import configured, eventually, running_cluster
+from support.servers.vault_server import vault_command
 from support.terminal import run_in_terminal
-from support.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 from support.vault_versions import ROLLBACK_TARGETS, vault_program
 

@@ -7,11 +7,11 @@ import psycopg
 import pytest
 from integration.engines.test_ldap_engine import PEOPLE, config, logs_in
 from support.command import Holdfast
-from support.postgres import Postgres, postgres
 from support.rollbacks import SavedCluster, cut_over
 from support.running import running_cluster
-from support.slapd import BASE, Slapd, slapd
-from support.vault_server import vault_command
+from support.servers.postgres import Postgres, postgres
+from support.servers.slapd import BASE, Slapd, slapd
+from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault", "initdb", "slapd")]

@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
 from support.core_node import CoreNode
-from support.softhsm import PIN, SoftHsm, make_softhsm
+from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.cluster.hsm import processes
 from holdfast.cluster.hsm.messages import HsmSettings

@@ -5,11 +5,11 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode, run_due_work
-from support.database_samples import FakeDriver
-from support.kubernetes_samples import FakeCluster
-from support.ldap_samples import CREATION, DELETION, FakeDirectory
 from support.node.engines import database_node, mounted_node
 from support.node.leases import count_lease_records
+from support.samples.database import FakeDriver
+from support.samples.kubernetes import FakeCluster
+from support.samples.ldap import CREATION, DELETION, FakeDirectory
 
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.driver import Revocation, Target

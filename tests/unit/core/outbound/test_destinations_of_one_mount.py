@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 from support.core_node import CoreNode
-from support.database_samples import FakeDriver
 from support.node.engines import database_node, rotation_node
+from support.samples.database import FakeDriver
 
 from holdfast.core.outbound import resources, slow_steps
 from holdfast.core.outbound.caller import in_lane

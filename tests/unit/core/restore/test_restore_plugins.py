@@ -4,8 +4,9 @@ import asyncio
 from typing import Any
 
 import pytest
-from support import aws_samples, gcp_samples
 from support.restored_sites import read, repair, reported, restore, run_with_plugins, save
+from support.samples import aws as aws_samples
+from support.samples import gcp as gcp_samples
 from support.simulated_sites import Site
 
 from holdfast.auth.aws import AwsMethod

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 
 import msgspec
 import pytest
-from support.database_samples import FakeDriver
 from support.node.engines import database_node
+from support.samples.database import FakeDriver
 
 from holdfast.core.plugin.conformance.trial import Randomness
 from holdfast.core.plugin.helpers.credentials import schedule, usernames

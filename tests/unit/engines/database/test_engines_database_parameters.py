@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.database_samples import FakeDriver
 from support.feature_levels import set_level
+from support.samples.database import FakeDriver
 
 from holdfast.common import insecure
 from holdfast.engines.database import DatabaseEngine

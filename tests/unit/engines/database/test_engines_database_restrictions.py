@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
-from support.database_samples import FakeDriver
 from support.node.engines import database_node, mounted_node
-from support.rabbitmq_samples import FakeBroker
+from support.samples.database import FakeDriver
+from support.samples.rabbitmq import FakeBroker
 
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.database.drivers import Connections

@@ -14,7 +14,7 @@ from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.core_node import CoreNode
 from support.node.pki import WEB, crl, issued, parsed, pki, work
-from support.pki_samples import request
+from support.samples.pki import request
 
 from holdfast.engines.pki import revocation as revoking
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated

@@ -11,7 +11,7 @@ from cryptography.x509 import ocsp
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.node.pki import WEB, crl, issued, parsed, pki
-from support.pki_samples import SHA1_CSR, authority
+from support.samples.pki import SHA1_CSR, authority
 
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.engines.pki import encoding

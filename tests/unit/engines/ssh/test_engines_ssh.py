@@ -7,7 +7,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
 from support.core_node import CoreNode
 from support.feature_levels import set_level
-from support.ssh_samples import PUBLIC
+from support.samples.ssh import PUBLIC
 
 from holdfast.common import insecure
 from holdfast.core.request import Response

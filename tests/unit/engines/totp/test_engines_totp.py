@@ -6,7 +6,7 @@ import struct
 
 import pytest
 from support.core_node import CoreNode
-from support.totp_samples import KEY, URL
+from support.samples.totp import KEY, URL
 
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url
 from holdfast.engines.totp import TotpEngine

@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from support.client_certificates import Authority, CertificateWithKey
 from support.instance_documents import ACCOUNT, DocumentSigner
 from support.issuer import issuer
-from support.samples import KEYTAB
-from support.slapd import BASE, PASSWORDS, SEARCHER, slapd
+from support.samples.engines import KEYTAB
+from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.stub_http_server import ReceivedRequest, stub_http_server
 from support.vault_snapshots import Api, RaftVault
 

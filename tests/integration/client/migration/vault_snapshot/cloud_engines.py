@@ -9,10 +9,10 @@ from typing import Any
 
 import jwt
 import pytest
-from support.gcp_samples import ENGINE, one_key
 from support.google_cloud import google_cloud
 from support.imported_engines import differences, raw_prefix, read_raw, recording_server, write_raw
-from support.moto_server import ENVIRONMENT, REGION, moto_server
+from support.samples.gcp import ENGINE, one_key
+from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.vault_snapshots import Api, RaftVault
 
 AWS, FEDERATED, GCP, KUBERNETES, RABBITMQ = "aws-prod", "aws-federated", "gcp-prod", "k8s-prod", "broker"

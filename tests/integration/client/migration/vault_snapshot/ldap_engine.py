@@ -9,7 +9,7 @@ import ldap3
 import pytest
 from support.imported_engines import create_token, differences, lease_exists
 from support.running import eventually
-from support.slapd import BASE, MANAGER, PASSWORDS, slapd
+from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 from support.vault_snapshots import Api, RaftVault
 
 MOUNT = "directory"

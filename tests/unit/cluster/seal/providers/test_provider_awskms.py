@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 import pytest
-from support.moto_kms import MotoKms, moto_kms
-from support.moto_server import ENVIRONMENT, REGION
 from support.providers import KEY, binding_of, failure_of
+from support.servers.moto_kms import MotoKms, moto_kms
+from support.servers.moto_server import ENVIRONMENT, REGION
 
 from holdfast.cluster.seal.providers import awskms
 from holdfast.cluster.seal.providers.awskms import AWSKMS

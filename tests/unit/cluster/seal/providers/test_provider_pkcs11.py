@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pkcs11 as library
 import pytest
 from support.providers import KEY, ByProcess, binding_of, failure_of
-from support.softhsm import PIN, SoftHsm, make_softhsm
+from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.cluster.seal.providers import pkcs11
 from holdfast.cluster.seal.providers.contract import Binding, Health, Provider, ProviderError

@@ -5,18 +5,19 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support import core_samples, samples
-from support.aws_samples import AWS
-from support.database_samples import DATABASE
-from support.gcp_samples import GCP_ACCOUNTS
-from support.kubernetes_samples import KUBERNETES_TOKENS
-from support.ldap_samples import LDAP_ACCOUNTS
-from support.pki_samples import PKI
-from support.rabbitmq_samples import RABBITMQ
-from support.ssh_samples import SSH
-from support.totp_samples import TOTP
-from support.transform_samples import TRANSFORM
-from support.transit_samples import TRANSIT
+from support.samples import core as core_samples
+from support.samples import engines as samples
+from support.samples.aws import AWS
+from support.samples.database import DATABASE
+from support.samples.gcp import GCP_ACCOUNTS
+from support.samples.kubernetes import KUBERNETES_TOKENS
+from support.samples.ldap import LDAP_ACCOUNTS
+from support.samples.pki import PKI
+from support.samples.rabbitmq import RABBITMQ
+from support.samples.ssh import SSH
+from support.samples.totp import TOTP
+from support.samples.transform import TRANSFORM
+from support.samples.transit import TRANSIT
 
 from holdfast.core.plugin import Operation
 from holdfast.core.plugin.conformance import Conformance

@@ -11,7 +11,7 @@ from support import no_clouds
 
 from holdfast.client.local_node import LocalNode, daemon_command
 
-RELEASED = Path(__file__).parents[1] / "released"
+RELEASED = Path(__file__).parents[2] / "released"
 RELEASES = {"0.1.0": "4d218e3", "0.2.0": "facea219", "0.3.0": "f4381824", "0.4.0": "63e784e5", "0.5.0": "bb27d465"}
 SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4}
 LAST_RELEASE = list(RELEASES)[-1]

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from support.raft_world import Process, Queue, World
-from support.sim_checks import PACE, Violation
+from support.sim.checks import PACE, Violation
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Outcome

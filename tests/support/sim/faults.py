@@ -12,9 +12,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from support.raft_world import Process, World
-from support.sim_clients import REGISTERS, Clients
-from support.sim_front import Front
-from support.sim_network import Chance
+from support.sim.clients import REGISTERS, Clients
+from support.sim.front import Front
+from support.sim.network import Chance
 
 from holdfast.cluster.raft.restore import Restoration
 from holdfast.proto.errors import AlreadyExists, Fatal, HoldfastError

@@ -9,8 +9,8 @@ from __future__ import annotations
 from functools import partial
 
 from support.raft_world import Queue, World
-from support.sim_checks import Violation
-from support.sim_front import Front, unless_fatal
+from support.sim.checks import Violation
+from support.sim.front import Front, unless_fatal
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.proto.errors import HoldfastError, NoSpace

@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 
 from support.linearizability import Kind, Operation
 from support.raft_world import Queue, World
-from support.sim_checks import PACE, Violation
-from support.sim_front import Found, Front, unless_fatal
-from support.sim_machines import ClientMachine
+from support.sim.checks import PACE, Violation
+from support.sim.front import Found, Front, unless_fatal
+from support.sim.machines import ClientMachine
 
 from holdfast.client.grpc_errors import Failure
 from holdfast.client.retry import Effect, RetryPolicy, RetrySession

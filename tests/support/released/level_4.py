@@ -1,4 +1,4 @@
-"""Uses the state that `tests/released/data-bb27d465.tar.gz` has in addition to the kinds in `released_level_3.py`."""
+"""Uses the state that `tests/released/data-bb27d465.tar.gz` has in addition to the kinds in `released/level_3.py`."""
 
 from __future__ import annotations
 
@@ -13,10 +13,11 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from support import released_level_3, released_state
 from support.http_node import Node
 from support.released import RELEASED
-from support.released_level_3 import is_valid
+from support.released import level_3 as released_level_3
+from support.released import state as released_state
+from support.released.level_3 import is_valid
 from support.running import eventually
 
 VALKEY_ADDRESS = ("127.0.5.4", 16379)

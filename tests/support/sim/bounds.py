@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 from typing import Any
 
-from support.sim_checks import Violation
+from support.sim.checks import Violation
 
 Process = World = Any  # of raft_world, which imports this module
 

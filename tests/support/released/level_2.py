@@ -1,4 +1,4 @@
-"""Uses the state that `tests/released/data-f4381824.tar.gz` has in addition to the kinds in `released_state.py`."""
+"""Uses the state that `tests/released/data-f4381824.tar.gz` has in addition to the kinds in `released/state.py`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import released_state
 from support.http_node import Node
+from support.released import state as released_state
 from support.running import eventually
 
 PLAIN = base64.b64encode(b"plain text 2").decode()

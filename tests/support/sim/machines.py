@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from support.sim_checks import PACE, Violation
+from support.sim.checks import PACE, Violation
 
 from holdfast.client.cache_entries import Entries, Key
 from holdfast.client.results import KvSecret

@@ -33,7 +33,7 @@ class Samba:
 def samba(folder: Path) -> Iterator[Samba]:
     """Provision a domain, which takes about ten seconds, and serve it until the block ends."""
     from support.prerequisites import require
-    from support.slapd import self_signed
+    from support.servers.slapd import self_signed
 
     require("root")
     program, tool, unshare, ip = map(require, ("samba", "samba-tool", "unshare", "ip"))

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from support.moto_server import moto_server
 from support.partition import CuttableRelay
+from support.servers.moto_server import moto_server
 
 from holdfast.client.local_node import LOOPBACK
 

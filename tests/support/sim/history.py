@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from support.linearizability import Kind, Operation, Undecided, linearizable
-from support.sim_checks import WINDOW_MS, Violation
-from support.sim_checks import Applied as AppliedLog
-from support.sim_clients import KEYS, REGISTERS, Clients, Write
-from support.sim_faults import Restore
+from support.sim.checks import WINDOW_MS, Violation
+from support.sim.checks import Applied as AppliedLog
+from support.sim.clients import KEYS, REGISTERS, Clients, Write
+from support.sim.faults import Restore
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome
 from holdfast.cluster.raft.entries import Entry, split_batches

@@ -1,4 +1,4 @@
-"""Uses the state that `tests/released/data-63e784e5.tar.gz` has in addition to the kinds in `released_level_2.py`."""
+"""Uses the state that `tests/released/data-63e784e5.tar.gz` has in addition to the kinds in `released/level_2.py`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-from support import released_level_2, released_state
 from support.http_node import Node
+from support.released import level_2 as released_level_2
+from support.released import state as released_state
 from support.running import eventually
 
 CLIENT_RETENTION_S = 59 * 30 * 86400

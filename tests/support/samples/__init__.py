@@ -1,0 +1,1 @@
+"""Sample requests for the conformance kit."""

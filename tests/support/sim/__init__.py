@@ -1,0 +1,1 @@
+"""The parts of the Raft simulator (tests/simulation/DESIGN.md)."""
