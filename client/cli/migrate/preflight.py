@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
-from holdfast.client.cli.migrate import cutover, snapshot
+from holdfast.client.cli.migrate import snapshot_access, verification
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option, one_line
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
 from holdfast.client.cli.output import table
@@ -48,7 +48,7 @@ class _Outcome:
 
 @click.command(cls=Command, context_settings=SETTINGS)
 @click.argument("file", type=click.Path(path_type=Path))
-@snapshot.key_options
+@snapshot_access.key_options
 @accepted_option
 @click.option(
     "--skip",
@@ -89,7 +89,7 @@ def preflight(
       holdfast migrate preflight -accepted=accepted.txt vault.snap
       holdfast migrate preflight -seal-config=/etc/vault.d/vault.hcl -skip=database/config/old vault.snap
     """
-    snapshot.check_prerequisites(key_files, seal_config)
+    snapshot_access.check_prerequisites(key_files, seal_config)
     acceptance = Acceptance(accepted)
     try:
         with raising_on_termination():
@@ -112,7 +112,7 @@ def preflight(
     parts = (
         _format_targets(outcome.targets, outcome.attempts, len(outcome.nodes)),
         _format_way_back(way_back) if way_back else "",
-        cutover.format_differences("Problems", problems),
+        verification.format_differences("Problems", problems),
         *paragraphs,
         _NOT_PASSED if problems else _PASSED if way_back else _PASSED_IN_PART,
     )
@@ -135,12 +135,12 @@ def _run_checks(
     holdfastd = _find_server(app)
     with ExitStack() as stack:
         stack.callback(line.end)
-        stream = stack.enter_context(snapshot.open_file(file))
-        client = stack.enter_context(snapshot.connect(app))
+        stream = stack.enter_context(snapshot_access.open_file(file))
+        client = stack.enter_context(snapshot_access.connect(app))
         catalog = importer.check_cluster(client)
         nodes = read_nodes(client)
-        vault = stack.enter_context(cutover.connect_to_vault(app, "", line))
-        barrier = stack.enter_context(snapshot.unlock(app, stream, key_files, seal_config, line))
+        vault = stack.enter_context(verification.connect_to_vault(app, "", line))
+        barrier = stack.enter_context(snapshot_access.unlock(app, stream, key_files, seal_config, line))
         consul = stack.enter_context(sources.connect_to_consul(app, barrier, line.print_message))
         line.print_message("Translating the snapshot")
         plan, targets = plan_preflight(barrier, catalog)
@@ -180,7 +180,7 @@ def _format_way_back(way_back: WayBack) -> str:
 
     if way_back.obstacle:
         return f"A rollback would not run: {one_line(way_back.obstacle)}"
-    text = cutover.format_differences("A rollback would lose", way_back.losses)
+    text = verification.format_differences("A rollback would lose", way_back.losses)
     if not way_back.changes:
         return text
     lines = (one_line("  {action} {kind} {name}".format_map(item)) for item in way_back.changes[:LINES_MAX])

@@ -11,7 +11,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.migrate.acceptance import accepted_option
-from holdfast.client.cli.migrate.snapshot import check_prerequisites, key_options, open_file, unlock
+from holdfast.client.cli.migrate.snapshot_access import check_prerequisites, key_options, open_file, unlock
 from holdfast.client.cli.migrate.termination import Terminated, raising_on_termination
 from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.local_errors import LocalError

@@ -2,59 +2,21 @@
 
 from __future__ import annotations
 
-import importlib.util
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
-from typing import IO, TYPE_CHECKING, Any
 
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cli.migrate import verification
 from holdfast.client.cli.migrate.acceptance import Acceptance, accepted_option
+from holdfast.client.cli.migrate.snapshot_access import check_prerequisites, connect, key_options, open_file, unlock
 from holdfast.client.local_errors import LocalError
-from holdfast.client.system.process import disable_core_dumps
 from holdfast.proto.errors import HoldfastError
 
-if TYPE_CHECKING:
-    from holdfast.client.cli.progress import ProgressLine
-    from holdfast.client.migration.snapshot.barrier import Barrier
-    from holdfast.client.migration.snapshot.seals import Seal, SealConfig
-    from holdfast.client.sync import Client
-
-TIMEOUT_S = 120.0
-"""How long the cluster may be unavailable, for example during a leader election."""
-
 EXIT_NOT_VERIFIED = 5
-
-_CONSUL_PATH = "holdfast.consul_path"
-
-
-def key_options(command: Callable[..., Any]) -> Callable[..., Any]:
-    """Add the options `key_files` and `seal_config`, which `unlock` takes, and -consul-path, which it looks up."""
-    key_files = click.option(
-        "--unseal-key-file",
-        "key_files",
-        multiple=True,
-        type=click.Path(path_type=Path),
-        metavar="FILE",
-        help="File with Vault's unseal keys: one per line, or the output of `vault operator init`. Can be repeated.",
-    )
-    seal_config = click.option(
-        "--seal-config",
-        type=click.Path(path_type=Path),
-        metavar="FILE",
-        help="For a Vault with auto-unseal: its configuration file, or a file with only the seal stanza.",
-    )
-    consul_path = click.option(
-        "--consul-path",
-        metavar="PATH",
-        expose_value=False,
-        callback=lambda context, _, path: context.meta.update({_CONSUL_PATH: path}),
-        help="For Consul storage: the path in Vault's storage stanza. Default: that of the only Vault in the file.",
-    )
-    return key_files(seal_config(consul_path(command)))
 
 
 @click.command("vault-snapshot", cls=Command, context_settings=SETTINGS)
@@ -116,7 +78,7 @@ def vault_snapshot(
     if dry_run and verify:
         raise LocalError("specify either -dry-run or -verify.")
     check_prerequisites(key_files, seal_config)
-    from holdfast.client.cli.migrate import cutover, snapshot_output, sources
+    from holdfast.client.cli.migrate import snapshot_output, sources
     from holdfast.client.cli.progress import ProgressLine
     from holdfast.client.migration.snapshot import importer
 
@@ -126,7 +88,7 @@ def vault_snapshot(
         stream = stack.enter_context(open_file(file))
         client = None if dry_run else stack.enter_context(connect(app))
         plugins = {} if client is None else importer.check_cluster(client)  # before several people enter their keys
-        vault = stack.enter_context(cutover.connect_to_vault(app, "", line)) if verify else None
+        vault = stack.enter_context(verification.connect_to_vault(app, "", line)) if verify else None
         barrier = stack.enter_context(unlock(app, stream, key_files, seal_config, line))
         consul = stack.enter_context(sources.connect_to_consul(app, barrier, line.print_message)) if verify else None
         report = importer.plan_import(barrier, line.print_message, plugins)
@@ -142,7 +104,7 @@ def vault_snapshot(
         code = snapshot_output.exit_code(replace(report, findings=acceptance.select_findings(report.findings)))
         if client is not None and vault is not None:
             try:
-                result = cutover.run_verification(client, vault, barrier, 2 * concurrency, line, consul)
+                result = verification.run_verification(client, vault, barrier, 2 * concurrency, line, consul)
             except HoldfastError as error:
                 line.end()
                 app.caution(
@@ -151,7 +113,7 @@ def vault_snapshot(
                 is_complete = False
                 code = EXIT_NOT_VERIFIED
             else:
-                facts["verification"], text = cutover.describe_result(result, with_snapshot=True)
+                facts["verification"], text = verification.describe_result(result, with_snapshot=True)
                 texts.append(text)
                 code = EXIT_NOT_VERIFIED if acceptance.select_differences(result.differences) else code
     fields, paragraphs = acceptance.describe()
@@ -159,62 +121,3 @@ def vault_snapshot(
         paragraphs.append("The verification did not finish, so there may be further differences.")
     app.show(facts | fields, lambda: "\n\n".join((*texts, *paragraphs)))
     return code
-
-
-def check_prerequisites(key_files: Sequence[Path], seal_config: Path | None) -> None:
-    """Raise LocalError if the key options conflict, or if the packages that read a snapshot are missing."""
-    if key_files and seal_config:
-        raise LocalError("specify either -unseal-key-file or -seal-config.")
-    if not all(map(importlib.util.find_spec, ("cryptography", "cramjam"))):
-        raise LocalError(
-            "reading a snapshot requires cryptography and cramjam: install Holdfast with the extra vault-snapshot."
-        )
-
-
-@contextmanager
-def unlock(
-    app: App,
-    stream: IO[bytes],
-    key_files: Sequence[Path],
-    seal_config: Path | None,
-    line: ProgressLine,
-    vault_config: Path | None = None,
-) -> Iterator[Barrier]:
-    """Read a snapshot with the keys that the options specify, and name an untested source.
-
-    Call `check_prerequisites` first.     vault_config: replaces a missing `seal_config` if the snapshot needs one.
-    """
-    from holdfast.client.cli.migrate.snapshot_keys import choose_seal
-    from holdfast.client.migration.snapshot import importer
-    from holdfast.client.migration.snapshot.layout import read_version
-    from holdfast.client.migration.snapshot.records import Records
-
-    # A core dump would write the source's keys to disk.
-    disable_core_dumps()
-
-    def get_seal(config: SealConfig) -> Seal:
-        line.end()
-        fallback = None if config.type == "shamir" else vault_config
-        return choose_seal(app, config, key_files, seal_config or fallback)
-
-    consul_path = click.get_current_context().meta.get(_CONSUL_PATH)
-    with importer.open_snapshot(stream, get_seal, line.print_message, consul_path=consul_path) as barrier:
-        version = read_version(Records.open(barrier))
-        for warning in filter(None, (version.import_warning, version.rollback_warning)):
-            line.end()
-            app.caution(f"{warning}.")
-        yield barrier
-
-
-def open_file(file: Path) -> IO[bytes]:
-    """Open a snapshot file, or raise LocalError."""
-    try:
-        return file.open("rb")
-    except OSError as error:
-        raise LocalError(f"cannot read {file}: {error.strerror}.") from None
-
-
-def connect(app: App) -> Client:
-    """Return a client that ignores Vault's variables, which usually still name the source."""
-    timeout = {} if app.settings.get("timeout_s") else {"timeout_s": TIMEOUT_S}
-    return app.without_vault_variables().quiet_client(**timeout)

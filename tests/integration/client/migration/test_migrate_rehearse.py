@@ -25,8 +25,8 @@ from support.servers.vault_server import TOKEN, vault_server
 from support.vault_snapshots import raft_vault
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
-from holdfast.client.cli.migrate import cutover
 from holdfast.client.cli.migrate import rehearse as command
+from holdfast.client.cli.migrate import verification
 from holdfast.client.cli.server import find_holdfastd
 from holdfast.client.migration.accepted import finding_id
 from holdfast.client.migration.rehearsal import renewals, run
@@ -220,7 +220,7 @@ def test_unfinished_verification_does_not_end_as_accepted(tmp_path: Path) -> Non
             f"migrate vault-snapshot -verify -accepted={tmp_path}/accepted.txt {source.save_snapshot(tmp_path / 's')}"
         )
         holdfast = Holdfast(running, VAULT_ADDR=source.url, VAULT_TOKEN=source.token)
-        with mock.patch.object(cutover, "run_verification", side_effect=Unavailable("Vault is sealed")):
+        with mock.patch.object(verification, "run_verification", side_effect=Unavailable("Vault is sealed")):
             ended = holdfast.run(line, stdin="\n".join(source.keys))
         assert "migrate verify -snapshot" in holdfast(line, code=2)
     assert (ended.code, "did not finish" in ended.out.splitlines()[-1]) == (5, True)
