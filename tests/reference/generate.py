@@ -8,6 +8,7 @@ from reference import (
     http_paths,
     import_parameters,
     metrics,
+    policy_routes,
     settings,
     vault_differences,
     vault_mode,
@@ -20,7 +21,17 @@ FOLDER = ROOT / "docs/reference"
 
 def generated_pages() -> dict[str, str]:
     """Return what each page should contain, by its path below docs/reference/."""
-    sources = errors, settings, metrics, commands, http_paths, vault_differences, vault_mode, vault_parameters
+    sources = (
+        errors,
+        settings,
+        metrics,
+        commands,
+        http_paths,
+        policy_routes,
+        vault_differences,
+        vault_mode,
+        vault_parameters,
+    )
     return {name: text for source in sources for name, text in source.pages().items()}
 
 
