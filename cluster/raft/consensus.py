@@ -119,6 +119,22 @@ SCAN_BYTES_MAX = 1024 * 1024
 Listener = Callable[[int, Sequence[bytes]], None]
 """Called after an apply with the highest revision applied and the keys that changed. Must not block."""
 
+
+class Transition(msgspec.Struct, frozen=True, gc=False):
+    """One committed write of a record. before, after: its revision (8 bytes) and value; None if it does not exist."""
+
+    key: bytes
+    before: bytes | None
+    after: bytes | None
+
+    def values(self) -> list[bytes | None]:
+        """Return the encrypted values before and after."""
+        return [None if stored is None else stored[8:] for stored in (self.before, self.after)]
+
+
+TransitionListener = Callable[[Sequence[Transition]], None]
+"""Called after the `Listener`s with each write of an apply, in commit order. Must not block."""
+
 RoleListener = Callable[["ConsensusStatus"], None]
 """Called when role, leader or readiness changed. Must not block."""
 

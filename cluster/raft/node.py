@@ -52,6 +52,7 @@ from holdfast.cluster.raft.consensus import (
     Outcome,
     Role,
     RoleListener,
+    TransitionListener,
 )
 from holdfast.cluster.raft.entries import Position
 from holdfast.cluster.raft.exclusive import Exclusion
@@ -159,6 +160,8 @@ class RaftNode:
         """Called with the SHA-256 of the snapshot file that this node needs to apply a RESTORE entry. Set it before
         `start`, and supply the content with `prepare_content`.
         """
+        self.on_transitions: TransitionListener = lambda _transitions: None
+        """Receives every committed write. A restore or a snapshot reports none: see `on_replaced`."""
         self.on_write_limit: Callable[[], None] = lambda: None
         self.on_read_limit: Callable[[], None] = lambda: None
         """Called when the queue of proposals, or that of reads, rejects one."""
@@ -191,6 +194,7 @@ class RaftNode:
             limits=self._limits,
             on_content_wanted=lambda sha256: self.on_content_wanted(sha256),
             on_replaced=self._replaced,
+            on_transitions=lambda transitions: self.on_transitions(transitions),
         )
         self._machine.set_eligible(eligible=self._eligible)
         self._machine.low_on_disk = self._low_on_disk

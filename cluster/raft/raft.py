@@ -22,7 +22,7 @@ from holdfast.cluster.raft import membership, restore
 from holdfast.cluster.raft.append_entries import accept, reaches
 from holdfast.cluster.raft.autopilot_driver import AutopilotDriver
 from holdfast.cluster.raft.chassis import Chassis
-from holdfast.cluster.raft.consensus import Outcome, Role
+from holdfast.cluster.raft.consensus import Outcome, Role, TransitionListener
 from holdfast.cluster.raft.contacts import Contacts
 from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER, DiskSpeed
 from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
@@ -134,10 +134,12 @@ class Raft(Chassis):
         limits: Limits,
         on_content_wanted: Callable[[bytes], None] = lambda _sha256: None,
         on_replaced: Callable[[bool], None] = lambda _keys_replaced: None,
+        on_transitions: TransitionListener = lambda _transitions: None,
     ) -> None:
         self.restores = Restores(on_content_wanted)
         self._sender: SnapshotSender | None = None
         self._on_applied = on_applied
+        self._on_transitions = on_transitions
         self.started_s = clock()
         self._transfer_due_s = float("-inf")
         self._slow_transfer_due_s = float("-inf")
@@ -1326,6 +1328,7 @@ class Raft(Chassis):
         if self.on_entries is not None:
             self.on_entries(entries, chunk.outcomes)
         self._on_applied(self.applied, chunk.changed)
+        self._on_transitions(chunk.transitions)
         self.barriers.applied(self.applied)
         if self.applied < until:
             self._wake()

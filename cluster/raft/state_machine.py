@@ -23,7 +23,7 @@ from typing import Annotated
 
 import msgspec
 
-from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate, Outcome
+from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate, Outcome, Transition
 from holdfast.cluster.raft.divergence import REBUILD_ADVICE
 from holdfast.cluster.raft.entries import ORIGIN_DIGEST, Digest, Entry, Kind, Position, split_batches
 from holdfast.cluster.raft.state_digest import CONTENT_BYTES, ContentHash, combine_digests, roll, roll_restore
@@ -78,10 +78,11 @@ class AppliedMeta(msgspec.Struct, frozen=True, array_like=True):
 
 @dataclass(frozen=True)
 class Chunk:
-    """The result of applying consecutive entries: the outcomes of each entry's batches, and the changed keys."""
+    """The result of applying consecutive entries: the outcomes of each entry's batches, and what they changed."""
 
     outcomes: list[list[Outcome]]
     changed: list[bytes]
+    transitions: list[Transition]
 
 
 class StateMachine:
@@ -221,7 +222,7 @@ class StateMachine:
         self._store.write(puts, deletes + pruned)
         self._meta = run.meta
         self._remember(run.digests)
-        return Chunk(outcomes, [*run.records, *run.revised])
+        return Chunk(outcomes, [*run.records, *run.revised], run.transitions)
 
     def _remember(self, digests: dict[int, bytes]) -> None:
         self._digests.update(digests)
@@ -321,6 +322,7 @@ class _Run:
         self.requests: dict[bytes, tuple[int, bytes]] = {}
         self.digests: dict[int, bytes] = {}
         self.revised: list[bytes] = []
+        self.transitions: list[Transition] = []
         self._read: dict[bytes, bytes | None] = {}
         self._content = ContentHash(meta.content)
         self._ahead, self._restored_at = meta.ahead, meta.restored_at
@@ -386,7 +388,9 @@ class _Run:
         self._ahead = max(self._ahead, replicated.revision - entry.index)
 
     def _change(self, key: bytes, stored: bytes | None) -> None:
-        self._content.replace(key, self._stored(key), stored)
+        before = self._stored(key)
+        self._content.replace(key, before, stored)
+        self.transitions.append(Transition(key, before, stored))
         self.records[key] = stored
 
     def _revision(self, key: bytes) -> int:

@@ -29,6 +29,8 @@ from holdfast.cluster.raft.consensus import (
     PeerProgress,
     Role,
     RoleListener,
+    Transition,
+    TransitionListener,
 )
 from holdfast.proto.errors import (
     AlreadyExists,
@@ -112,6 +114,7 @@ class LocalConsensus:
         self._listeners: list[Listener] = []
         self._role_listeners: list[RoleListener] = []
         self._followers: list[LocalConsensus] = []
+        self.on_transitions: TransitionListener | None = None
 
     # --- test controls
 
@@ -171,6 +174,7 @@ class LocalConsensus:
         self._digest.update(msgspec.msgpack.encode(batch))
         outcome = self._evaluate(batch)
         changed: list[bytes] = []
+        before = {key: self._stored(key) for key in written(batch)} if self.on_transitions else {}
         if isinstance(outcome, Applied):
             for put in batch.puts:
                 self.records[put.key] = Record(put.value, self.applied_index)
@@ -182,9 +186,15 @@ class LocalConsensus:
             changed = written(batch)
         for listener in list(self._listeners):
             listener(self.applied_index, changed)
+        if self.on_transitions:
+            self.on_transitions([Transition(key, before[key], self._stored(key)) for key in changed])
         for follower in self._followers:
             follower.apply(batch)
         return outcome
+
+    def _stored(self, key: bytes) -> bytes | None:
+        record = self.records.get(key)
+        return None if record is None else record.revision.to_bytes(8) + record.value
 
     # --- the protocol
 
