@@ -56,6 +56,7 @@ from holdfast.core.restore.engine import RepairEngine
 from holdfast.core.shares.limit import LimitRegistry
 from holdfast.core.tokens.batch import BatchTokens
 from holdfast.core.vault_mode.engine import vault_mode_mount
+from holdfast.core.watch.subscription import events_mount
 from holdfast.core.wrapping.engine import wrapping_mounts
 from holdfast.storage.cache import BUDGET_BYTES
 
@@ -150,6 +151,7 @@ def build_router(
             vault_mode_mount(analysis),
             *quota_mounts(guards.lease_quotas),
             *wrapping_mounts(),
+            events_mount(),
             *mfa_mounts(),
             *approval_mounts(),
             *Introspection(policies, router.mounted).mounts(),

@@ -126,6 +126,7 @@ class Core:
         self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._hand_over, read_forwarder)
         self._watch_authorizer = WatchAuthorizer(self._intake, self._admission, self._actions)
         self.allowed = self._actions.allowed
+        self.transaction = self._committer.transaction
         self.inspector = Inspector(self._admission, self._committer, consensus)
         self.probe = Probe(self._intake, self._admission)
         self.scheduled_requests = ScheduledRequests(self._intake, self._admission)

@@ -19,6 +19,7 @@ from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.common.usage import Usage
 from holdfast.gateways.listener import Gateways
 from holdfast.gateways.ui.gateway import UiGateway
+from holdfast.gateways.vault.events import EventStreams
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.server.config import NodeConfig
 from holdfast.server.telemetry.metrics import Metrics
@@ -45,6 +46,7 @@ def build_client_app(
     grpc: App,
     snapshots: SnapshotStreams,
     leader_address: Callable[[], str],
+    events: EventStreams | None = None,
     is_secondary: Callable[[], bool] = lambda: True,
     public_metrics: App | None = None,
     overdue: Callable[[], bool] = lambda: False,
@@ -57,7 +59,7 @@ def build_client_app(
         is_vault_mode=inspector.is_vault_mode,
         public_metrics=public_metrics,
         grpc=grpc,
-        vault=VaultGateway(interceptor, handle, authenticate, snapshots, leader_address, inspector.resolve),
+        vault=VaultGateway(interceptor, handle, authenticate, snapshots, leader_address, inspector.resolve, events),
         azure=AzureGateway(interceptor, handle, authenticate, config.azure),
         aws=AwsGateway(interceptor, handle, authenticate, signer, config.aws, runtime.now, is_secondary),
         ui=UiGateway() if config.ui else None,

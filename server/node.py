@@ -57,6 +57,9 @@ from holdfast.core.restore.records import Declarations
 from holdfast.core.shares.limit import LimitState
 from holdfast.core.vault_mode.state import store_vault_mode
 from holdfast.core.watch import Watches
+from holdfast.core.watch.event_source import EventSource
+from holdfast.core.watch.publisher import Publisher
+from holdfast.engines.kv.stream_events import SecretEvents
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.batched_reads import BatchedReads
@@ -77,6 +80,7 @@ from holdfast.gateways.grpc.replica_service import ReplicaService
 from holdfast.gateways.grpc.seal_provider_service import SealProviderService
 from holdfast.gateways.grpc.snapshot_service import SnapshotService
 from holdfast.gateways.grpc.sys_service import SysService
+from holdfast.gateways.vault.events import EventStreams
 from holdfast.proto.errors import Fatal, HoldfastError, NotLeader, Unavailable, Uninitialized
 from holdfast.server import plugins
 from holdfast.server.api_address import ApiAddressUpdater
@@ -562,11 +566,14 @@ class Node:
             on_acme_order=self._clients.collector.note_acme_order,
         )
         self._clock_sync.share_ttls(self._core.ttls_s, self._core.set_ttls)
+        publisher = Publisher(EventSource(SecretEvents(), self._barrier, self._core.transaction, runtime))
+        self._raft.on_transitions = publisher.note
         self._watches = Watches(
             self._consensus,
             watches_max=WATCHES_MAX,
             access=self._core.access,
             subject=WatchedSecrets(),
+            publisher=publisher,
             barrier=self._barrier,
             runtime=runtime,
             position_at=watch_positions(self._replication, self._raft),
@@ -891,6 +898,7 @@ class Node:
             grpc=GrpcGateway(self._interceptor, methods),
             snapshots=snapshots,
             leader_address=self._remote_leader_address,
+            events=EventStreams(self._watches, self._config.node_id),
             is_secondary=self._replication.is_secondary,
             public_metrics=PublicMetrics(self._metrics_renderer, self._core.inspector.is_vault_mode),
             overdue=self._raft.overdue,

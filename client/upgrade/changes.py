@@ -116,6 +116,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("drivers, plugins and HSMs", _CLIENTS),
         Change("member checks", _DEPLOYMENT),
         Change("periodic tokens in a rollback", _CLIENTS),
+        Change("event subscriptions", _CLIENTS),
         Change("deleted transit keys", _CLIENTS),
     ),
     "0.4.0": (

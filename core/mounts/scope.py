@@ -11,7 +11,11 @@ from dataclasses import dataclass
 
 ROOT_ID = "root"
 
-LOCAL_NAMESPACES = "local/ns"
+NAMESPACE_DATA = "ns"
+MOUNT_DATA = "mount"
+"""The segments that precede the UUID of a namespace, and of a mount."""
+
+LOCAL_NAMESPACES = f"local/{NAMESPACE_DATA}"
 """The prefix of the unreplicated data of non-root namespaces, each under its UUID."""
 
 RETAINED = "retained"
@@ -47,13 +51,13 @@ class Scope:
 
     def mount(self, uuid: str) -> str:
         """Return the prefix of a replicated mount. `Mount.records` also handles local mounts."""
-        return f"{self._shared}/mount/{uuid}"
+        return f"{self._shared}/{MOUNT_DATA}/{uuid}"
 
     @property
     def everything(self) -> tuple[str, ...]:
         """All storage prefixes of a non-root namespace."""
         assert not self.is_root, "the root namespace is never removed"
-        return f"shared/ns/{self.uuid}", f"{LOCAL_NAMESPACES}/{self.uuid}"
+        return f"shared/{NAMESPACE_DATA}/{self.uuid}", f"{LOCAL_NAMESPACES}/{self.uuid}"
 
     def contains(self, other: Scope) -> bool:
         """Return whether `other` is this namespace or one of its descendants."""
@@ -61,7 +65,7 @@ class Scope:
 
     @property
     def _shared(self) -> str:
-        return "shared" if self.is_root else f"shared/ns/{self.uuid}"
+        return "shared" if self.is_root else f"shared/{NAMESPACE_DATA}/{self.uuid}"
 
     def __repr__(self) -> str:
         return f"<Scope {self.id}>"  # the path is tenant data
@@ -73,7 +77,7 @@ ROOT = Scope(ROOT_ID, "", "")
 def scope_of_local(prefix: str) -> Scope:
     """Return the scope that owns a prefix from `Scope.local`. Only its UUID is set."""
     names = prefix.split("/")
-    return Scope("", names[2], "") if names[1] == "ns" else ROOT
+    return Scope("", names[2], "") if names[1] == NAMESPACE_DATA else ROOT
 
 
 def retained_prefix(scope: Scope, mount_prefix: str) -> str:

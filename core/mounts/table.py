@@ -17,7 +17,7 @@ from uuid import UUID
 
 import msgspec
 
-from holdfast.core.mounts.scope import Scope
+from holdfast.core.mounts.scope import MOUNT_DATA, Scope
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.bad_records import MissingRecord
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -35,7 +35,7 @@ NO_ROUTE = {"missing": "route"}
 NOT_IN_MOUNT = "the mount has no such path: see `holdfast path-help` for the paths that it supports"
 """The message of such a NotFound if the mount exists."""
 
-LOCAL_MOUNTS = "mount"
+LOCAL_MOUNTS = MOUNT_DATA
 """The parent of the data of local mounts, below `Scope.local`."""
 
 AUTH_PREFIX = "auth/"

@@ -80,6 +80,11 @@ class Namespaces:
         """The path of each namespace, by its ID."""
         return {namespace.id: path for path, namespace in self.by_path.items()}
 
+    @cached_property
+    def paths_by_uuid(self) -> Mapping[str, str]:
+        """The path of each namespace, by the UUID in its storage prefixes."""
+        return {namespace.uuid: path for path, namespace in self.by_path.items()}
+
     def scope(self, path: str) -> Scope | None:
         """Return the namespace at a path, or None."""
         if not path:

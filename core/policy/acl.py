@@ -128,6 +128,8 @@ class MergedRules:
     max_wrapping_s: int
     sources: tuple[Source, ...] = field(repr=False)
     conditions: tuple[Conditions, ...] = ()
+    event_types: frozenset[str] = frozenset()
+    """The globs of the events that `subscribe` grants."""
 
     @property
     def conditional(self) -> bool:
@@ -425,6 +427,7 @@ def _single_rule(pattern: str, source: Source) -> MergedRules:
         max_wrapping_s=rule.max_wrapping_s,
         sources=(source,),
         conditions=() if rule.conditions is None else (rule.conditions,),
+        event_types=rule.event_types or frozenset(),
     )
 
 
@@ -435,7 +438,10 @@ def _limit(rule: MergedRules, limit: MergedRules) -> MergedRules:
     capabilities = frozenset() if rule.conditional and limit.conditional else rule.capabilities & limit.capabilities
     sources = (*rule.sources, *(source for source in limit.sources if source not in rule.sources))
     constrained = rule if rule.conditional else limit
-    return replace(constrained, pattern=rule.pattern, capabilities=capabilities, sources=sources)
+    event_types = rule.event_types & limit.event_types
+    return replace(
+        constrained, pattern=rule.pattern, capabilities=capabilities, sources=sources, event_types=event_types
+    )
 
 
 def _denial(pattern: str, sources: tuple[Source, ...]) -> MergedRules:
@@ -461,6 +467,7 @@ def _merge(rules: Sequence[MergedRules]) -> MergedRules:
         max_wrapping_s=_smaller(rule.max_wrapping_s for rule in rules),
         sources=sources,
         conditions=tuple(itertools.chain.from_iterable(rule.conditions for rule in rules)),
+        event_types=frozenset[str]().union(*(rule.event_types for rule in rules)),
     )
 
 

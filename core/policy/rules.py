@@ -34,6 +34,7 @@ class Capability(enum.StrEnum):
     DELETE = "delete"
     LIST = "list"
     SUDO = "sudo"
+    SUBSCRIBE = "subscribe"
     DENY = "deny"
 
 
@@ -52,6 +53,7 @@ class Rule:
     template: the parsed pattern, if it contains `{{...}}`.
     conditions: the network, time, MFA and approval conditions, or None.
     ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
+    event_types: the globs of `subscribe_event_types`, or None if the rule lacks that key.
     needs_level_3: release 0.3.0 cannot parse the rule.
     """
 
@@ -67,6 +69,13 @@ class Rule:
     conditions: Conditions | None = None
     ignored: frozenset[str] = frozenset()
     needs_level_3: bool = False
+    event_types: frozenset[str] | None = None
+
+    @property
+    def words_of_level_2(self) -> set[str]:
+        """The keys and capabilities that release 0.2.0 cannot parse."""
+        words = {*self.ignored, *self.capabilities & {Capability.SUBSCRIBE}}
+        return words if self.event_types is None else {*words, "subscribe_event_types"}
 
 
 def read(text: str) -> tuple[Rule, ...]:
@@ -127,7 +136,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         pattern=pattern,
         template=template,
         capabilities=capabilities,
-        conditions=conditions.read(fields, capabilities),
+        conditions=conditions.read(fields, capabilities - {Capability.SUBSCRIBE}),
         allowed=_parameters(fields["allowed_parameters"]) if "allowed_parameters" in fields else None,
         denied=_parameters(fields["denied_parameters"]) if "denied_parameters" in fields else {},
         required=frozenset(
@@ -135,6 +144,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         ),
         min_wrapping_s=_duration(fields.get("min_wrapping_ttl"), "min_wrapping_ttl"),
         max_wrapping_s=_duration(fields.get("max_wrapping_ttl"), "max_wrapping_ttl"),
+        event_types=_event_types(fields.get("subscribe_event_types")),
         line=lines.line_and_column(at)[0],
         ignored=_IGNORED_KEYS.intersection(fields)
         | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities"))),
@@ -148,8 +158,8 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
 
 _DURATION = Duration("A bound on the TTL of the wrapping token that a request may ask for.")
 
-_IGNORED_KEYS = frozenset(("comment", "subscribe_event_types"))
-_IGNORED_CAPABILITIES = frozenset(("recover", "scan", "subscribe"))
+_IGNORED_KEYS = frozenset(("comment",))
+_IGNORED_CAPABILITIES = frozenset(("recover", "scan"))
 """Capabilities for features that only Vault or OpenBao has. They only grant access, so ignoring them is safe."""
 
 _RULE_KEYS = frozenset(
@@ -161,6 +171,7 @@ _RULE_KEYS = frozenset(
         "required_parameters",
         "min_wrapping_ttl",
         "max_wrapping_ttl",
+        "subscribe_event_types",
         *_IGNORED_KEYS,
         *conditions.MEMBERS,
     )
@@ -217,6 +228,14 @@ def _capabilities(fields: Mapping[str, Value]) -> frozenset[Capability]:
             reject(item.at, f"no such capability; the valid capabilities are {', '.join(Capability)}")
     # deny overrides all other capabilities
     return frozenset((Capability.DENY,)) if Capability.DENY in capabilities else frozenset(capabilities)
+
+
+def _event_types(value: Value | None) -> frozenset[str] | None:
+    """Earlier releases stored policies with any value here, so one that is not text grants nothing but is valid."""
+    if value is None:
+        return None
+    items = value.value if isinstance(value.value, list) else [value]
+    return frozenset(item.value for item in items if isinstance(item.value, str))
 
 
 def _parameters(value: Value) -> Allowed:

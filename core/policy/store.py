@@ -264,4 +264,4 @@ def policy_name(name: str) -> str:
     return name
 
 
-_ROOT = MergedRules("", _EVERYTHING, None, {}, frozenset(), 0, 0, ())
+_ROOT = MergedRules("", _EVERYTHING, None, {}, frozenset(), 0, 0, (), event_types=frozenset(("*",)))

@@ -22,12 +22,14 @@ from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.conditions import Window
 from holdfast.core.quotas.limiter import rules_path
+from holdfast.core.reads.subscription_authorization import EventGuard
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens import global_store
 from holdfast.core.tokens.batch import BATCH_PREFIX
 from holdfast.core.tokens.store import effective_expiration
 from holdfast.core.watch.inputs import Inputs, TableEntries
 from holdfast.core.watch.subject import Access
+from holdfast.core.watch.subscription import EVENT_STREAM
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 
@@ -57,7 +59,7 @@ class WatchAuthorizer:
         """Return the authorization, or raise the error that a read would."""
         intake = self.intake
         call = intake.accept(request, kind=CallKind.STREAM)
-        trail = call.trail.another(msgspec.structs.replace(request, data={"watch": True}))
+        trail = call.trail.another(msgspec.structs.replace(request, data={**request.data, "watch": True}))
         call = msgspec.structs.replace(call, trail=trail, approval=None if before is None else before.approval)
         if before is None:
             await intake.apply_rate_limit(call)
@@ -86,6 +88,10 @@ class WatchAuthorizer:
         if check is not None:
             own = self.intake.committer.transaction()
             await self.intake.committer.checked(own, check(admitted.context, own.view(route.view_prefix)))
+        subscription = None
+        if route.path_spec.serves == EVENT_STREAM:
+            guard = EventGuard(self.admission, self.intake.committer, admitted.token, self._bind_target(admitted))
+            subscription = await guard.subscribe(admitted)
         tables = await self._find_table_entries(admitted)
         inputs = Inputs(
             intake=self.intake,
@@ -101,6 +107,7 @@ class WatchAuthorizer:
             inputs=inputs,
             context=self._bind_context(admitted) if call.request.operation is Operation.LIST else None,
             approval=call.approval,
+            subscription=subscription,
         )
 
     async def _admit(self, call: Call, txn: Transaction) -> Admitted:
@@ -160,20 +167,20 @@ class WatchAuthorizer:
             auth_mounts=await txn.cached(name, find_auth_mounts, intermediate=True),
         )
 
-    def _bind_context(self, admitted: Admitted) -> Callable[[], HandlerContext]:
-        """Return a factory of the request's context on the current state, which does not retain its transaction."""
-        request = admitted.target.call.request
-        route = admitted.route
-        token = admitted.token
+    def _bind_target(self, admitted: Admitted) -> Callable[[], Target]:
+        """Return a factory of the request's target on the current state, which does not retain its transaction."""
         fields = msgspec.structs.asdict(admitted.target)
         del fields["txn"]
         new_target = partial(Target, **fields)
+        return lambda: new_target(txn=self.intake.committer.transaction())
 
-        def context() -> HandlerContext:
-            target = new_target(txn=self.intake.committer.transaction())
-            return self.admission.context_of(RoutedRequest(request, target, route, token))
-
-        return context
+    def _bind_context(self, admitted: Admitted) -> Callable[[], HandlerContext]:
+        """Return a factory of the request's context on the current state."""
+        request = admitted.target.call.request
+        route = admitted.route
+        token = admitted.token
+        new_target = self._bind_target(admitted)
+        return lambda: self.admission.context_of(RoutedRequest(request, new_target(), route, token))
 
 
 async def _find_records(txn: Transaction, tables: TableEntries) -> dict[bytes, int]:

@@ -6,8 +6,6 @@ role was deleted.
 
 from __future__ import annotations
 
-import fnmatch
-import re
 from collections.abc import AsyncIterator, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Annotated, Any
@@ -15,6 +13,7 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.common.globs import matches_glob
 from holdfast.core.plugin import (
     Boolean,
     FeatureLevel,
@@ -135,7 +134,7 @@ class TokenRole(msgspec.Struct, frozen=True, kw_only=True):
 
 def _matches_glob(name: str, patterns: Iterable[str]) -> bool:
     """Return whether a name matches any pattern. Only `*` is a wildcard."""
-    return any(fnmatch.fnmatchcase(name, re.sub(r"([?\[])", r"[\1]", pattern)) for pattern in patterns)
+    return any(matches_glob(name, pattern) for pattern in patterns)
 
 
 async def load(view: StorageView, name: str) -> TokenRole | None:

@@ -33,12 +33,12 @@ class WatchIndex:
     def put(self, watch: Watch, keys: Sequence[bytes]) -> bool:
         """Replace a watch's index entries. Return whether its targets are new or have changed.
 
-        keys: the physical key of each of `watch.accesses`.
+        keys: the physical key of each of `watch.accesses`; none for a subscription.
         """
         before, _ = self._entries.get(watch, ((), ()))
         self.remove(watch)
         targets = []
-        for key, access in zip(keys, watch.accesses, strict=True):
+        for key, access in zip(keys, watch.accesses, strict=not watch.is_subscription):
             places = self._folders if access.folder else self._records
             target = places.setdefault(key, WatchTarget(key, access.view_prefix, access.path, access.folder))
             if watch not in target.watches:

@@ -11,6 +11,7 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.watch.inputs import Inputs
+from holdfast.core.watch.subscription import Subscription
 from holdfast.storage.redacted import Redacted
 
 
@@ -67,7 +68,7 @@ class Subject(Protocol):
 
 
 class Access(Redacted, frozen=True, kw_only=True):
-    """Authorization to watch one object or a folder, valid until one of its inputs changes."""
+    """Authorization to watch one object or a folder, or to receive events, valid until one of its inputs changes."""
 
     view_prefix: str
     """The engine's storage prefix."""
@@ -77,6 +78,8 @@ class Access(Redacted, frozen=True, kw_only=True):
     """For a folder, returns the watch request's context, to check names against the current state."""
     approval: Any = None
     """The MFA proof that the request obtained, if any."""
+    subscription: Subscription | None = None
+    """Set for a subscription to events, which has no object."""
 
     @property
     def folder(self) -> bool:

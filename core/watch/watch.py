@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 from holdfast.core.request import Operation, Request
 from holdfast.core.shares.budget import current_account
@@ -25,6 +25,9 @@ _FOLDER_BYTES = 6 * 1024
 _PATH_COPIES = 4
 _SEGMENT_BYTES = 20
 """What encryption adds to each segment of a path."""
+_NODE_BYTES = 400
+"""A segment of a pattern in the index of subscribers."""
+_SOCKET_BYTES = 24 * 1024
 _MESSAGE_BYTES = 1536
 _MESSAGES_PER_CHARGE = 16
 
@@ -37,6 +40,7 @@ class Watch:
     requests: the original requests, for re-authorization.
     began_s: the time of the request, on the node's monotonic clock.
     heartbeat_s: the heartbeat interval that the client requested.
+    is_subscription: the one request is for the event stream.
     screen: returns what the client may learn from a message: the message, another one, or None. It is called at
         delivery, so a queued message is subject to the current authorization.
     """
@@ -48,9 +52,11 @@ class Watch:
         began_s: float,
         heartbeat_s: float,
         waiting_max: int = WAITING_MAX,
+        is_subscription: bool = False,
         screen: Callable[[Watch, Message], Awaitable[Message | None]] | None = None,
     ) -> None:
         self.requests = WatchRequests(requests)
+        self.is_subscription = is_subscription
         self.began_s = began_s
         self.heartbeat_s = heartbeat_s
         self.next_heartbeat_s = began_s
@@ -81,6 +87,12 @@ class Watch:
         tenant = await self._account.find_tenant()
         self._account.hold_now("watch", _WATCH_BYTES + sum(map(_estimate_bytes, self.requests)))
         return tenant
+
+    def reserve_patterns(self, patterns: Iterable[str]) -> None:
+        """Count a subscription's entries in the index of subscribers, and its socket. Raises Overloaded."""
+        if self._account is not None:
+            size = sum(_PATH_COPIES * len(pattern) + _NODE_BYTES * (pattern.count("/") + 1) for pattern in patterns)
+            self._account.hold_now("subscription", _SOCKET_BYTES + size)
 
     def _extend_queue(self) -> bool:
         """Return whether another message may wait."""

@@ -1,7 +1,7 @@
 """All watches of a node: reports locally applied changes to each watch for as long as it is authorized.
 
-There are three tasks. One reports changes in apply order. One re-authorizes a watch, pausing it meanwhile, when an
-input of its authorization changes. One runs a shared read barrier for heartbeats.
+There are four tasks. One reports changes in apply order, and one publishes events. One re-authorizes a watch, pausing
+it meanwhile, when an input of its authorization changes. One runs a shared read barrier for heartbeats.
 
 `Core.access` authorizes the watch like a read or a list, and the engine's `Subject` describes each change. An unwatched
 change costs one index lookup.
@@ -21,6 +21,8 @@ change costs one index lookup.
   reported. A node without a quorum sends none.
 - Resuming. Revisions are the same on all nodes, so any node that has applied everything since a client's last revision
   reports what it missed. Deletions in a folder leave no trace, so folders get "resynchronize".
+- Subscriptions. A subscription to Vault's event stream is a watch whose messages come from the `Publisher`. See
+  DESIGN.md.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ from __future__ import annotations
 import asyncio
 from collections import OrderedDict, deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -45,6 +47,7 @@ from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import FairQueue
 from holdfast.core.watch.index import WatchIndex, WatchTarget
 from holdfast.core.watch.messages import Changed, Established, Heartbeat, Message, Resynchronize
+from holdfast.core.watch.publisher import Publisher
 from holdfast.core.watch.subject import Access, Change, Subject, Visibility
 from holdfast.core.watch.watch import Watch
 from holdfast.proto.errors import Conflict, Fatal, HoldfastError, Inconsistent, Overloaded, Unavailable
@@ -112,6 +115,7 @@ class Watches:
     """Manages the watches of a node.
 
     access: `Core.access`.
+    publisher: the source of events. Its `note` must receive every committed write.
     barrier: returns the open barrier; raises Sealed.
     watches_max: the maximum number of concurrent watches. At the limit, an authorized newcomer displaces the newest
         watch of the tenant that has the most.
@@ -125,6 +129,7 @@ class Watches:
         *,
         access: Gatekeeper,
         subject: Subject,
+        publisher: Publisher,
         barrier: Callable[[], Barrier],
         runtime: Runtime,
         watches_max: int,
@@ -133,6 +138,7 @@ class Watches:
         self._consensus = consensus
         self._access = access
         self._subject = subject
+        self._publisher = publisher
         self._barrier = barrier
         self._runtime = runtime
         self._watches_max = watches_max
@@ -165,7 +171,8 @@ class Watches:
         self._revision = max(status.revision, status.applied_index)
         self._known_from = self._applied_to = self._position_at(self._revision)
         self._unsubscribe = self._consensus.subscribe(self._applied)
-        for work, name in ((self._notify, "tell"), (self._review, "review"), (self._pulse, "pulse")):
+        tasks = {"tell": self._notify, "publish": self._publisher.publish, "review": self._review, "pulse": self._pulse}
+        for name, work in tasks.items():
             self._tasks.append(asyncio.create_task(self._repeat(work), name=f"watches {name}"))
 
     async def stop(self) -> None:
@@ -182,6 +189,7 @@ class Watches:
         """Resynchronize and re-authorize all watches, after the node was sealed or its state was replaced."""
         self._state_changes += 1
         self._known_from = None
+        self._publisher.interrupt_all()
         if self._tasks:
             self._applied_to = self._position_at(self._revision)
         self._resynchronize_all()
@@ -191,21 +199,39 @@ class Watches:
             watch.put(Resynchronize(self._applied_to))
             self._schedule_review(watch)
 
-    @asynccontextmanager
-    async def open(self, requests: Sequence[Request], *, since: int = 0, heartbeat_s: float) -> AsyncIterator[Watch]:
+    def open(
+        self, requests: Sequence[Request], *, since: int = 0, heartbeat_s: float
+    ) -> AbstractAsyncContextManager[Watch]:
         """Open a watch. A read request watches one object, and a list request watches a folder.
 
         since: the revision up to which the client has seen all changes; 0 for a new client. Raises Overloaded and the
             errors that the requests would raise.
         """
+        return self._run(self._create(requests, heartbeat_s, is_subscription=False), since)
+
+    def subscribe(self, request: Request, *, heartbeat_s: float) -> AbstractAsyncContextManager[Watch]:
+        """Open a watch for a read of `sys/events/subscribe`. Each `Changed` has an `Event`. Raises like `open`.
+
+        There is no way to resume, so the caller must end the stream at the first `Resynchronize`.
+        """
+        return self._run(self._create((request,), heartbeat_s, is_subscription=True), 0)
+
+    def _create(self, requests: Sequence[Request], heartbeat_s: float, *, is_subscription: bool) -> Watch:
+        # One read barrier covers all the authorizations, so they can use the local state.
+        return Watch(
+            [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests],
+            began_s=self._runtime.monotonic(),
+            heartbeat_s=heartbeat_s,
+            is_subscription=is_subscription,
+            screen=self._screen,
+        )
+
+    @asynccontextmanager
+    async def _run(self, watch: Watch, since: int) -> AsyncIterator[Watch]:
         if not self._tasks:
             raise _stopping()
         if len(self._watches) >= self._watches_max + _EXCESS_MAX:
             raise self._report_limit()
-        # One read barrier covers all the authorizations, so they can use the local state.
-        requests = [msgspec.structs.replace(request, consistency=Consistency.STALE) for request in requests]
-        watch = Watch(requests, began_s=self._runtime.monotonic(), heartbeat_s=heartbeat_s, screen=self._screen)
-        del requests  # the watch has a smaller copy
         self._watches[watch] = None
         try:
             self._shares.push(await watch.reserve_memory(), watch)
@@ -221,7 +247,7 @@ class Watches:
             if watch in self._shares:
                 self._shares.remove(watch)
             self._to_reauthorize.pop(watch, None)
-            self._index.remove(watch)
+            self._unregister(watch)
 
     def _report_limit(self) -> Overloaded:
         self.limit.note_reached()
@@ -233,6 +259,8 @@ class Watches:
         if self._known_from is None:
             self._known_from = self._applied_to
         await self._admit(watch, range(len(watch.requests)), since)
+        if (subscription := watch.accesses[0].subscription) is not None:
+            watch.reserve_patterns(subscription.patterns)
         if since:
             await self._notify_missed(watch, since)
         self._beat(watch, _Current(self._applied_to, asked_s))
@@ -243,19 +271,20 @@ class Watches:
 
     async def _admit(self, watch: Watch, indexes: Collection[int], since: int = 0) -> None:
         """Authorize some requests of a watch, and index it. Raises the error that denies it."""
+        check = self._publisher.check_event_type if watch.is_subscription else self._subject.authorize
         for _ in range(_ATTEMPTS_MAX):
             began_at = self._state_changes
             accesses = dict(enumerate(watch.accesses))
             for index in sorted(indexes):
                 request = watch.requests[index]
-                access = await self._access(request, before=accesses.get(index), check=self._subject.authorize)
+                access = await self._access(request, before=accesses.get(index), check=check)
                 accesses[index] = access.share_with(accesses.values())  # now, since a whole fleet may be connecting
             has_new_targets = self._register(watch, list(accesses.values()), since)
             # The index reports changes only from now on.
             if self._state_changes == began_at:
                 return
             if await self._still_valid(watch):
-                indexes = await self._find_own_policies(watch) if has_new_targets else ()
+                indexes = await self._find_own_policies(watch) if has_new_targets and not watch.is_subscription else ()
             else:
                 indexes = range(len(watch.requests))
             if not indexes:
@@ -267,7 +296,11 @@ class Watches:
         barrier = self._barrier()
         before = watch.inputs
         watch.set_accesses(accesses)
-        has_new_targets = self._index.put(watch, [self._key(barrier, access) for access in accesses])
+        if (subscription := accesses[0].subscription) is None:
+            has_new_targets = self._index.put(watch, [self._key(barrier, access) for access in accesses])
+        else:
+            self._index.put(watch, ())
+            has_new_targets = self._publisher.subscribers.put(watch, subscription)
         if not before:
             watch.put(Established(since or self._applied_to))
         elif has_new_targets:
@@ -275,6 +308,10 @@ class Watches:
         elif watch.inputs != before:
             watch.may_have_lost_access = True
         return has_new_targets
+
+    def _unregister(self, watch: Watch) -> None:
+        self._index.remove(watch)
+        self._publisher.subscribers.remove(watch)
 
     async def _still_valid(self, watch: Watch) -> bool:
         return all([await inputs.match_records() and await inputs.match_tables() for inputs in watch.inputs])
@@ -320,7 +357,7 @@ class Watches:
             finally:
                 self._reviewed = None
             if watch not in self._watches:
-                self._index.remove(watch)
+                self._unregister(watch)
             elif watch not in self._to_reauthorize:
                 watch.release()
             count += 1
@@ -397,6 +434,11 @@ class Watches:
         self._check_expiry(watch)
         if not isinstance(message, Changed):
             return message
+        if (subscription := watch.accesses[0].subscription) is not None:
+            try:
+                return message if await subscription.allows(message.what) else None
+            except TornRead:
+                return Resynchronize(message.revision)
         path = message.what.path
         below: list[tuple[Callable[[], HandlerContext], str]] = []
         for access in watch.accesses:
@@ -462,16 +504,20 @@ class Watches:
         for watch in self._watches:
             self._check_expiry(watch)
         asked_s = self._runtime.monotonic()
-        if not any(watch.next_heartbeat_s <= asked_s for watch in self._watches):
+        is_due = any(watch.next_heartbeat_s <= asked_s for watch in self._watches)
+        if not is_due and not self._publisher.subscribers:
             return
         try:
             revision = await self._consensus.read_barrier(timeout_s=_BARRIER_S)
         except Fatal:
             raise
-        except HoldfastError:
-            return  # this node may be stale, so send no heartbeat
-        self._pending.append(_Current(self._position_at(revision), asked_s))
-        self._has_pending.set()
+        except HoldfastError as error:  # this node may be stale, so send no heartbeat
+            if isinstance(error, Unavailable):  # subscribers do not notice that heartbeats stop
+                self._publisher.interrupt_all()
+            return
+        if is_due:
+            self._pending.append(_Current(self._position_at(revision), asked_s))
+            self._has_pending.set()
 
     # --- the tasks
 

@@ -67,6 +67,12 @@ def caller_as_actor(ctx: HandlerContext, operation: str) -> Actor:
     return Actor(caller.display_name, operation, caller.entity_id, client_id)
 
 
+def last_operation(secret: Secret) -> str:
+    """Return the operation of the last recorded change, such as "patch"; empty if there is none."""
+    record = _decode(secret)
+    return "" if record.last is None else record.actors[record.last].operation
+
+
 def imported_actors(versions: Iterable[Mapping[str, Any]], name: str) -> dict[int, Actor]:
     """Return the actors that an import's versions have in the parameter `name`, by version number."""
     return {version["version"]: Actor(**version[name]) for version in versions if version[name]}

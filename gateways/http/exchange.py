@@ -138,9 +138,7 @@ class Exchange(ABC):
     async def receive(self) -> Event:
         """Return the next part of the request body."""
         if self._end_delivered:
-            while not self.aborted:
-                await self._wait(None)
-            return {"type": "http.disconnect"}
+            return await self._receive_after_request()
         if not self._body and not self.request_complete:
             await self._wait_for_body()
         if self.aborted:
@@ -150,6 +148,11 @@ class Exchange(ABC):
         if body:
             self.consume(len(body))
         return {"type": "http.request", "body": bytes(body), "more_body": not self._end_delivered}
+
+    async def _receive_after_request(self) -> Event:
+        while not self.aborted:
+            await self._wait(None)
+        return {"type": "http.disconnect"}
 
     async def _wait_for_body(self) -> None:
         self._request_body()

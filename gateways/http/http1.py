@@ -9,6 +9,7 @@ import re
 from http import HTTPStatus
 from typing import TYPE_CHECKING, NamedTuple
 
+from holdfast.gateways.asgi import UPGRADED_DATA
 from holdfast.gateways.common.limits import HEAD_BYTES_MAX, OPEN_MAX
 from holdfast.gateways.http.exchange import (
     CACHED_BYTES_MAX,
@@ -46,7 +47,7 @@ class _BadRequest(Exception):
         self.status = status
 
 
-_HEAD, _BODY, _CHUNK_SIZE, _CHUNK_DATA, _CHUNK_END, _TRAILER, _RESPONSE = range(7)
+_HEAD, _BODY, _CHUNK_SIZE, _CHUNK_DATA, _CHUNK_END, _TRAILER, _RESPONSE, _OTHER_PROTOCOL = range(8)
 """What a connection is waiting for. Integers, because looking up the members of an Enum is slow in Python 3.11."""
 
 
@@ -145,6 +146,12 @@ class Http1:
         else:
             self._connection.release("buffer")
 
+    def upgrade(self) -> None:
+        """Pass all further input to the current exchange, and close the connection when it ends."""
+        self.keep_alive = False
+        self._expecting = _OTHER_PROTOCOL
+        self.feed(b"")
+
     def survives_eof(self) -> bool:
         """Return whether the client may have closed only its sending side, after its last request."""
         return self._expecting is _RESPONSE and not self.keep_alive
@@ -173,7 +180,8 @@ class Http1:
             return
         self._exchange = None
         if not self.keep_alive:
-            self._connection.close(linger=not exchange.request_complete or bool(self._buffer))
+            may_send = not exchange.request_complete or bool(self._buffer) or self._expecting is _OTHER_PROTOCOL
+            self._connection.close(linger=may_send)
             return
         self._expecting = _HEAD
         self._connection.mark_idle()
@@ -233,6 +241,10 @@ class Http1:
 
     def _parse_body(self, exchange: Exchange) -> None:
         buffer = self._buffer
+        if self._expecting is _OTHER_PROTOCOL:
+            self._buffer = b""
+            exchange.add_body(buffer)
+            return
         position = 0
         while position < len(buffer) and self._expecting is not _RESPONSE:
             if self._expecting in (_BODY, _CHUNK_DATA):
@@ -277,7 +289,7 @@ def _to_origin_form(target: bytes, headers: Headers) -> tuple[bytes, Headers]:
 class _Http1Exchange(Exchange):
     protocol: Http1
     expects_continue: bool
-    _chunked = _has_body = False
+    _chunked = _has_body = _is_upgraded = False
 
     async def send(self, event: Event) -> None:
         if self.aborted:
@@ -318,6 +330,9 @@ class _Http1Exchange(Exchange):
             connection.flush()
 
     def _send_head(self, status: int, application_headers: Headers) -> None:
+        if status == 101:
+            self._switch_protocols(application_headers)
+            return
         protocol = self.protocol
         is_1_1 = self.scope["http_version"] == "1.1"
         headers = [*application_headers, (b"date", self._connection.server.get_date())]
@@ -336,6 +351,22 @@ class _Http1Exchange(Exchange):
             headers.append((b"connection", b"keep-alive"))
         self._connection.write(_encode_head(status, headers))
         self.response_started = True
+
+    def _switch_protocols(self, headers: Headers) -> None:
+        self._connection.write(_encode_head(101, headers))
+        self.response_started = self._has_body = self._is_upgraded = self._end_delivered = True
+        self.protocol.upgrade()
+
+    async def _receive_after_request(self) -> Event:
+        if not self._is_upgraded:
+            return await super()._receive_after_request()
+        while not self._body and not self.aborted:
+            await self._wait(None)
+        if self.aborted:
+            return {"type": "http.disconnect"}
+        data, self._body = self._body, b""
+        self.consume(len(data))
+        return {"type": UPGRADED_DATA, "data": bytes(data)}
 
     def _send_error(self, status: int, message: str) -> None:
         self.protocol.keep_alive = False

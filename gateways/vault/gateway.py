@@ -17,7 +17,7 @@ from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.mounts.table import NO_ROUTE
 from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
-from holdfast.gateways.asgi import Receive, Scope, Send
+from holdfast.gateways.asgi import Receive, Scope, Send, wants_upgrade
 from holdfast.gateways.common.accounts import CallAccount
 from holdfast.gateways.common.bodies import Authenticate, BodyParser, is_large, receive_body
 from holdfast.gateways.common.call import AUDITED_HEADERS, VAULT_MODE, Call, address_of, request_of
@@ -34,6 +34,7 @@ from holdfast.gateways.vault.differences import (
 )
 from holdfast.gateways.vault.disabled_features import with_disabled_features
 from holdfast.gateways.vault.errors import error_response
+from holdfast.gateways.vault.events import SUBSCRIBE, SUBSCRIBE_ENTRY, EventStreams, close_with
 from holdfast.gateways.vault.health import health_response
 from holdfast.gateways.vault.monitor import MONITOR_ENTRY, MONITOR_PATH, stream_log
 from holdfast.gateways.vault.requests import (
@@ -49,6 +50,7 @@ from holdfast.gateways.vault.requests import (
 from holdfast.gateways.vault.responses import VaultResponse, build_response, encoded, sort_keys
 from holdfast.gateways.vault.snapshots import SNAPSHOT_ENTRY, SNAPSHOT_PATHS, DownloadAborted, serve_snapshot
 from holdfast.gateways.vault.vault_mode import adapt_response
+from holdfast.gateways.vault.websocket import WebSocket
 from holdfast.gateways.vault.wrapping import with_wrapping_token
 from holdfast.proto.errors import (
     HoldfastError,
@@ -86,6 +88,7 @@ class VaultGateway:
 
     handle: `Core.handle`. leader_address: returns the leader's API URL; empty if it is unknown or this node leads.
     resolve: `Inspector.resolve`. The default knows only the built-in mounts.
+    events: None in a worker, which relays subscriptions.
     """
 
     def __init__(
@@ -96,7 +99,9 @@ class VaultGateway:
         snapshots: SnapshotStreams,
         leader_address: Callable[[], str],
         resolve: Callable[[str, str, Consistency], Awaitable[ResolvedRoute]] = _resolve_built_in,
+        events: EventStreams | None = None,
     ) -> None:
+        self._events = events
         self._resolve = resolve
         self._interceptor = interceptor
         self._handle = handle
@@ -163,6 +168,9 @@ class VaultGateway:
         if path == MONITOR_PATH and method == "GET" and parsed.operation is Operation.READ and not parsed.help:
             follow = partial(stream_log, self._handle, parsed.data, receive)
             return await self._interceptor.serve(MONITOR_ENTRY, call_from, source, follow, send)
+        if route.engine == "sys" and self._events is not None and route in SUBSCRIBE and wants_upgrade(scope):
+            await self._subscribe(self._events, parsed, source, WebSocket(scope, receive, send))
+            return None
         if _wants_redirect(headers) and (leader := self._leader_address()) and not _is_downgrade(leader, scope):
             return VaultResponse(307, headers=((b"location", _location(leader, scope)),))
         if deferred:
@@ -170,6 +178,16 @@ class VaultGateway:
             reply = partial(self._serve_large, body, partial(run, _parse, scope, headers, path, route))
             return await self._interceptor.serve(_entry(parsed), call_from, source, reply, parsed)
         return await self._interceptor.serve(_entry(parsed), call_from, source, self._serve_request, parsed)
+
+    async def _subscribe(
+        self, events: EventStreams, parsed: VaultRequest, source: tuple[Scope, Mapping[str, str]], socket: WebSocket
+    ) -> None:
+        try:
+            await self._interceptor.serve(SUBSCRIBE_ENTRY, call_from, source, partial(events.serve, parsed), socket)
+        except HoldfastError as error:
+            if not socket.is_accepted:
+                raise
+            await close_with(socket, error)
 
     async def _serve_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call

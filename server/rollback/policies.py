@@ -27,7 +27,7 @@ BUILT_IN = frozenset({"root", "response-wrapping", "control-group", "default-cei
 
 _TEMPLATE = re.compile(r"\{\{.*?\}\}")
 _DENY = frozenset({Capability.DENY})
-_TARGET_CAPABILITIES = frozenset({"recover", "scan", "subscribe"})
+_TARGET_CAPABILITIES = frozenset({"recover", "scan"})
 """The capabilities that have an effect only in Vault or OpenBao."""
 _HEADER = "# Rewritten by the rollback from Holdfast: a path is denied where Vault cannot enforce its restriction."
 
@@ -142,7 +142,7 @@ async def _carry_policy(
     elif not _grants_any(rules, restrictions.denied):
         restricted = list(rules)  # Vault did not enforce its conditions before the cutover either
     if restricted != list(rules):
-        text = _rewrite(namespace, name, policy, restricted)
+        text = _rewrite(policy, restricted)
         changed = [old for old, new in zip(rules, restricted, strict=False) if old != new and old.template]
         if patterns := [rule.pattern for rule in changed if rule.conditions is None]:
             reason = f"a template can resolve to a denied path, so {', '.join(patterns)} is denied for every entity"
@@ -180,13 +180,11 @@ def _find_new_bypasses(
     return closed & new, remaining & new
 
 
-def _rewrite(namespace: Area, name: str, policy: tuple[str, Sequence[Rule]], restricted: Sequence[Rule]) -> str:
+def _rewrite(policy: tuple[str, Sequence[Rule]], restricted: Sequence[Rule]) -> str:
     """Return the text of a restricted policy. If rules are only added, it includes the original text."""
     text, rules = policy
     if list(restricted[: len(rules)]) == list(rules) and not text.lstrip().startswith("{"):
         return _with_header("\n\n".join([text.strip(), *map(_render_rule, restricted[len(rules) :])]))
-    if any("subscribe_event_types" in rule.ignored for rule in restricted):
-        namespace.add(Severity.NOT_CARRIED, "policy", name, "it is rewritten without subscribe_event_types: add them")
     return render(restricted)
 
 
@@ -275,6 +273,7 @@ def _render_rule(rule: Rule) -> str:
         "required_parameters": sorted(rule.required) or None,
         "min_wrapping_ttl": rule.min_wrapping_s or None,
         "max_wrapping_ttl": rule.max_wrapping_s or None,
+        "subscribe_event_types": sorted(rule.event_types or ()) or None,
     }
     lines = [f"  {name} = {_hcl(value)}" for name, value in settings.items() if value is not None]
     return "\n".join([f"path {_hcl(rule.pattern)} {{", *lines, "}"])

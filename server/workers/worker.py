@@ -24,7 +24,7 @@ from holdfast.common.network.libraries import route_urllib3
 from holdfast.core.assembly import Settings
 from holdfast.core.outbound.resources import resources
 from holdfast.core.watch import Watches
-from holdfast.gateways.asgi import App, Receive, Scope, Send
+from holdfast.gateways.asgi import App, Receive, Scope, Send, wants_upgrade
 from holdfast.gateways.aws.gateway import TARGET
 from holdfast.gateways.batched_reads import BatchedReads
 from holdfast.gateways.common.accounts import CallAccount
@@ -190,6 +190,7 @@ class Worker:
         """Relay Vault's `sys/` paths and the gRPC methods that this worker lacks, and serve all other calls."""
         path: str = scope["path"]
         relayed = path.startswith(("/v1/sys/", "/holdfast.v1.", "/grpc.")) and path not in self._methods
+        relayed = relayed or ("/sys/events/" in path and wants_upgrade(scope))  # the path begins with a namespace
         if self._assignment.config.aws.replicas_only:  # only the main process knows the cluster's replication role
             relayed = relayed or any(name == TARGET for name, _ in scope["headers"])
         if not relayed:

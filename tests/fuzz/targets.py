@@ -24,6 +24,7 @@ from holdfast.core.identity.oidc import claims
 from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.policy import passwords, rules
+from holdfast.core.watch import event_filter
 from holdfast.engines.gcp import bindings
 from holdfast.engines.kv import resource_policy
 from holdfast.engines.ldap import ldif
@@ -226,6 +227,14 @@ TARGETS = (
     Target("hcl", _text(hcl.parse), (hcl.HclError, InvalidArgument), _HCL, 6, _HCL_SHAPES),
     Target("hcl-formatter", _text(policy_format.format_policy), (policy_format.NotHcl,), _HCL[:2], 20, _HCL_SHAPES),
     Target("policy", _text(rules.read), _INVALID, (_POLICY,), 8),
+    Target(
+        "event-filter",
+        _text(event_filter.parse_filter),
+        _INVALID,
+        (b'not (data_path == a/b or operation != "c\\n") and namespace not contains `d`',),
+        4,
+        (Shape(b"operation==a", b" or operation==a", b""),),
+    ),
     Target(
         "password-policy",
         _text(passwords.read),

@@ -18,6 +18,7 @@ import grpc
 from google.rpc import error_details_pb2, status_pb2
 from support.local_consensus import LocalConsensus
 from support.seal_managers import stream
+from support.watches import new_watches
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.dialer import DialFailed
@@ -31,10 +32,8 @@ from holdfast.core.core import Core
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.quotas.leases import LeaseQuotas
-from holdfast.core.watch import Watches
 from holdfast.engines.kv.engine import KvEngine
 from holdfast.engines.kv.sys_paths import kv_mounts
-from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.common.health import HealthReport, state_of
 from holdfast.gateways.common.interceptor import Interceptor
 from holdfast.gateways.grpc.frames import Encoded
@@ -163,10 +162,9 @@ class FrontEndNode:
                 network=NetworkGuard(runtime=runtime),
             ),
         )
-        self.watches = Watches(
+        self.watches = new_watches(
             consensus,
-            access=self.core.access,
-            subject=WatchedSecrets(),
+            self.core,
             barrier=lambda: self.seal.barrier,
             watches_max=10,
             runtime=runtime,

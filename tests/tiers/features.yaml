@@ -120,6 +120,7 @@ clients:
   run: integration/client/cli/test_run_command.py
   agent: integration/client/agent/test_agent_leader_kill.py
   watches: integration/core/test_watching.py
+  event stream: integration/gateways/vault/test_event_stream.py
   Terraform: integration/gateways/vault/test_terraform.py
 deployment:
   wheels: installation/test_installation.py::test_server_wheel_runs_node_and_client_only_install_connects

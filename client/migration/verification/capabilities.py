@@ -18,7 +18,7 @@ _DIRECTIVE = re.compile(r"\{\{\s*(.*?)\s*\}\}")
 _QUOTED_PATH = re.compile(r'\bpath\s+"([^"]*)"')
 _LIST_NEEDS_SUDO = re.compile(r"(^|/)(sys/leases/lookup|auth/token/accessors)/")
 
-_UNUSED = frozenset(("recover", "scan", "subscribe"))
+_UNUSED = frozenset(("recover", "scan"))
 """Capabilities for features that Holdfast lacks."""
 
 

@@ -18,8 +18,8 @@ from holdfast.server.plugins import load
 pytestmark = pytest.mark.requires("vault")
 
 METHODS = {"read": "get", "list": "get", "update": "post", "patch": "patch", "delete": "delete"}
-UNDOCUMENTED = ("sys/storage/raft/",)
-"""Vault has these routes, but its document omits them unless it uses Raft storage."""
+UNDOCUMENTED = ("sys/storage/raft/", "sys/events/subscribe/")
+"""Vault has these routes with Raft storage and in its paid edition, but the tested document omits them."""
 NOT_EXTENSIONS = {
     "cubbyhole": "the top folder, for which Vault's document has no path of its own",
     "kv": "the top folder",

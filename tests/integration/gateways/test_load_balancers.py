@@ -17,6 +17,7 @@ from support.client_certificates import Authority
 from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
+from websockets.sync.client import connect
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LOOPBACK, free_ports
@@ -70,6 +71,13 @@ http {{
       proxy_pass https://{node};
       proxy_bind {balancer};
       proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+    }}
+    location /v1/sys/events/ {{
+      proxy_pass https://{node};
+      proxy_bind {balancer};
+      proxy_http_version 1.1;
+      proxy_set_header Upgrade $http_upgrade;
+      proxy_set_header Connection $http_connection;
     }}
   }}
 }}
@@ -182,6 +190,17 @@ def test_the_leader_audits_the_client_address_and_headers_of_a_forwarded_write(s
     [audited] = site.find_audited(path)
     assert (audited["remote_address"], audited["headers"]) == (CLIENT, {"x-trace": ["t"]})
     assert audited["forwarded_from"]
+
+
+@pytest.mark.parametrize("frontend", FRONTENDS)
+def test_the_event_stream_passes_through(site: Site, frontend: str) -> None:
+    is_plain = frontend in ("haproxy_http", "nginx")
+    url = f"{'ws' if is_plain else 'wss'}://{LOOPBACK}:{site.ports[frontend]}/v1/sys/events/subscribe/kv*?json=true"
+    context = None if is_plain else ssl.create_default_context(cafile=site.running.cluster.ca_file)
+    headers = {"X-Vault-Token": site.running.token}
+    with connect(url, ssl=context, additional_headers=headers, proxy=None, open_timeout=60) as stream:
+        site.write(f"secret/data/{frontend}", data={"a": "b"})
+        assert json.loads(stream.recv(60))["data"]["event"]["metadata"]["path"] == f"secret/data/{frontend}"
 
 
 def test_cidr_bindings_network_rules_and_quotas_apply_to_the_client(site: Site) -> None:

@@ -11,15 +11,14 @@ from support.clusters.keyed import KeyedCluster
 from support.clusters.replicating import until
 from support.core_node import CoreNode
 from support.node.kv import SavedSnapshots
+from support.watches import new_watches
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine
-from holdfast.core.watch import Watches
 from holdfast.engines.kv.sys_paths import kv_mounts
-from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.server.replication.connections import clear_caches_after_restores, route_writes, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsensus
@@ -80,12 +79,12 @@ class ServedCluster(CoreNode):
 
     def connect(self) -> None:
         """Route writes through replication and start watches, as a node does. The caller stops `watches`."""
-        self.watches = Watches(
+        self.watches = new_watches(
             self.consensus,
-            access=self.core.access,
-            subject=WatchedSecrets(),
+            self.core,
             barrier=self.open_barrier,
             runtime=self.cluster.runtime("a"),
+            raft=self.cluster.raft,
             watches_max=10,
             position_at=watch_positions(self.replication, self.cluster.raft),
         )

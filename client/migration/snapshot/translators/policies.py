@@ -10,10 +10,6 @@ from holdfast.client.migration.snapshot.layout import is_openbao
 from holdfast.client.migration.snapshot.scope import Scope, Step
 
 _BUILT_IN = ("response-wrapping", "control-group")
-_NO_EVENTS = (
-    "it grants subscribe, but Holdfast has no sys/events: turn off cache_static_secrets in Vault Proxy, which would"
-    " keep serving old values"
-)
 _BLOCKED = "so its tokens are denied every request until you rewrite it as an ACL policy"
 
 
@@ -48,8 +44,6 @@ def _translate_acl(scope: Scope, name: str) -> Step:
     except DECODING_ERRORS:
         scope.withhold("policy", name, f"its record cannot be read, {_BLOCKED}")
     else:
-        if '"subscribe"' in str(data.get("policy")):
-            scope.note("policy", name, _NO_EVENTS)
         options = {"concurrent": True, "restriction": True, "fallback": [_block(scope, name)]}
         return scope.step("policy", name, "sys/import/policy", {**data, "name": name}, **options)
     return _block(scope, name)

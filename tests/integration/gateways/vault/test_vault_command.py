@@ -160,7 +160,6 @@ def _works(vault: Vault, name: str, then: Callable[[], None]) -> None:
 def test_missing_objects_are_reported_as_in_vault(vault: Vault) -> None:
     vault("secrets enable -path=odd kv-v2")
     assert "unrecognized parameters: [colour]" in vault("write odd/config max_versions=5 colour=red")
-    assert "events endpoint not found" in vault("events subscribe kv*", code=1)
     peers = vault.json("operator raft list-peers")["data"]["config"]["servers"]
     assert len(peers) == len(vault.json("operator members")["Nodes"]) == 3
 

@@ -200,10 +200,3 @@ def test_disabled_key_rotation_is_imported() -> None:
     with mock.patch.object(Records, "rotation_config", stored):
         steps = translate(SnapshotWriter())[1]
     assert [step.data["enabled"] for step in steps if step.path == "sys/rotate/config"] == [False]
-
-
-def test_policy_with_subscribe_warns_about_static_caching() -> None:
-    vault = GeneratedVault()
-    vault.put("sys/policy/proxy", {"Raw": 'path "secret/*" { capabilities = ["read", "subscribe"] }'})
-    report, _ = translate(vault)
-    assert [note.name for note in report.findings if "cache_static_secrets" in note.reason] == ["proxy"]

@@ -1,11 +1,16 @@
 """A watch that resumes in a replicating cluster reports what it missed, or tells its client to resynchronize."""
 
+from contextlib import AsyncExitStack
+
+import pytest
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
+from support.subscriptions import Interrupted, next_event
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.watch import Changed, Established, Heartbeat, Resynchronize
+from holdfast.core.watch.subscription import EVENT_STREAM
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
 
 
@@ -68,3 +73,20 @@ async def test_a_secondary_reports_a_restore_of_its_primary() -> None:
         await secondary.catch_up(primary)
         assert (await resume(secondary, since))[0] == [Resynchronize]
         await write(secondary)  # cached records have new revisions too
+
+
+@virtual
+async def test_a_secondary_publishes_each_replicated_write_with_the_primarys_event_id() -> None:
+    async with primary_and_secondary() as (primary, secondary), AsyncExitStack() as stack:
+        watches = []
+        for cluster in (primary, secondary):
+            request = cluster.request("read", "sys/events/subscribe/kv*", {"json": True}, needs=EVENT_STREAM)
+            watches.append(await stack.enter_async_context(cluster.watches.subscribe(request, heartbeat_s=1e9)))
+        await write(primary, times=3)
+        await write(secondary)
+        own, replicated = [[await next_event(watch) for _ in range(4)] for watch in watches]
+        assert [event.details["current_version"] for event in replicated] == ["1", "2", "3", "4"]
+        assert [event.id for event in replicated] == [event.id for event in own]
+        await secondary.cluster.promote(Mode.PERFORMANCE, force=True)
+        with pytest.raises(Interrupted):
+            await next_event(watches[1])

@@ -317,11 +317,11 @@ async def test_a_policy_for_vaults_events_is_stored_once_every_node_can_parse_it
     path "secret/data/events-only" { capabilities = ["subscribe"] }
     """
     node, token = await with_policy(text)
-    paths = {"secret/data/a": ["create", "read"], "secret/data/events-only": ["deny"]}
+    paths = {"secret/data/a": ["create", "read", "subscribe"], "secret/data/events-only": ["subscribe"]}
     granted = await node.ask("update", "sys/capabilities", {"token": token, "paths": list(paths)})
     assert {path: sorted(granted[path]) for path in paths} == paths
     written = await node.core.handle(node.request("update", "sys/policies/acl/app", {"policy": text}))
-    assert "subscribe has no effect in Holdfast" in written.warnings
+    assert not written.warnings
     await set_level(node, FeatureLevel.V0_2)
     with pytest.raises(FailedPrecondition, match="subscribe"):
         await node.ask("update", "sys/policies/acl/other", {"policy": text})

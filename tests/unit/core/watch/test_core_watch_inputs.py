@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
+from support.watches import new_watches
 
 from holdfast.core.request import Request
-from holdfast.core.watch import Access, Heartbeat, Watch, Watches
+from holdfast.core.watch import Access, Heartbeat, Watch
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
-from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.proto.errors import HoldfastError, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
@@ -88,10 +88,10 @@ class Rig:
         self.stack = stack
         self.node = node = CoreNode()
         node.time += -node.time % (24 * HOUR_S)
-        self.watches = Watches(
+        self.watches = new_watches(
             node.consensus,
+            node.core,
             access=self.access,
-            subject=WatchedSecrets(),
             barrier=node.open_barrier,
             runtime=node.runtime,
             watches_max=1000,

@@ -13,12 +13,12 @@ import pytest
 from support.core_node import CoreNode
 from support.lagging import lag_behind
 from support.local_consensus import LocalConsensus
+from support.watches import new_watches
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.request import Response
-from holdfast.core.watch import Changed, Established, Heartbeat, Resynchronize, Watch, Watches
+from holdfast.core.watch import Changed, Established, Heartbeat, Resynchronize, Watch
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
-from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.proto.errors import HoldfastError, NamespaceLocked, PermissionDenied, Unauthenticated
 from holdfast.storage.keyring import Keyring
 
@@ -78,11 +78,10 @@ class Cluster:
 
     @asynccontextmanager
     async def watch(self, node: CoreNode, operation: str, path: str) -> AsyncIterator[Watch]:
-        access, barrier = node.core.access, node.open_barrier
-        watches = Watches(
+        barrier = node.open_barrier
+        watches = new_watches(
             node.consensus,
-            access=access,
-            subject=WatchedSecrets(),
+            node.core,
             barrier=barrier,
             runtime=node.runtime,
             watches_max=9,

@@ -10,16 +10,16 @@ from unittest.mock import Mock
 
 import pytest
 from support.core_node import CoreNode, RecordingAuditDevice
+from support.watches import new_watches
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.request import Operation, Request
-from holdfast.core.watch import Access, Changed, Established, Heartbeat, Message, Resynchronize, Watch, Watches
+from holdfast.core.watch import Access, Changed, Established, Heartbeat, Message, Resynchronize, Watch
 from holdfast.core.watch.watch import WAITING_MAX
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
-from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.common.accounts import CallAccount, new_budget
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import (
@@ -42,10 +42,9 @@ class Rig:
     def __init__(self, watches_max: int = 10, **node: Any) -> None:
         self.node = CoreNode(**node)
         self.clock_s = 0.0
-        self.watches = Watches(
+        self.watches = new_watches(
             self.node.consensus,
-            access=self.node.core.access,
-            subject=WatchedSecrets(),
+            self.node.core,
             barrier=self.node.open_barrier,
             runtime=Runtime(wall_clock=lambda: self.node.time, on_fatal=lambda error: pytest.fail(f"fatal: {error}")),
             watches_max=watches_max,

@@ -1,0 +1,166 @@
+"""Turns the write of a record into events, or into a gap: a change to many secrets that no event describes."""
+
+from __future__ import annotations
+
+import hashlib
+import uuid
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from itertools import islice
+
+from holdfast.cluster.raft.consensus import Transition
+from holdfast.cluster.runtime import Runtime
+from holdfast.core.mounts.scope import MOUNT_DATA, NAMESPACE_DATA, ROOT, Scope
+from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, decode_if_present, find_mount_table
+from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
+from holdfast.core.watch.events import Describer, Event, MountEvent
+from holdfast.storage.barrier import Barrier
+from holdfast.storage.inconsistency import checked
+from holdfast.storage.keyring import UnknownTerm
+from holdfast.storage.keys import KeyClass, segment_at
+from holdfast.storage.redacted import Redacted
+from holdfast.storage.transaction import Transaction
+
+_UNIQUE_BYTES = 40
+"""The start of a stored record, which has its revision and its random nonce."""
+
+
+class Gap(Redacted, frozen=True):
+    """Secrets below a prefix have appeared, disappeared or moved without a write of their records."""
+
+    namespace: str
+    mount_path: str = ""
+    """Empty for the whole namespace."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class EventSource:
+    """Reads transitions with the node's keys.
+
+    barrier: returns the open barrier; raises Sealed.
+    transaction: begins a transaction that uses the read caches.
+    """
+
+    describer: Describer
+    barrier: Callable[[], Barrier]
+    transaction: Callable[[], Transaction]
+    runtime: Runtime
+
+    async def read(self, transition: Transition) -> Sequence[Event | Gap]:
+        """Return what a write means to subscribers. Raises Sealed, Inconsistent, TornRead and UnknownTerm."""
+        if transition.key.startswith(KeyClass.CLUSTER.value):
+            return ()
+        names = _open_names(self.barrier(), transition.key)
+        namespace_uuid = ""
+        if (folder := next(names, "")) == NAMESPACE_DATA:
+            namespace_uuid = next(names, "")
+            folder = next(names, "")
+        if folder == MOUNT_DATA:
+            mount_uuid = next(names, "")
+            if (first := next(names, "")) not in self.describer.folders:
+                return ()
+            txn = self.transaction()
+            work = self._read_record(txn, transition, namespace_uuid, mount_uuid, "/".join((first, *names)))
+            return await checked(txn, work, self.runtime.on_inconsistent)
+        if folder == "core" and len(list(islice(names, 2))) == 1:
+            txn = self.transaction()
+            return await checked(txn, self._read_table(txn, transition, namespace_uuid), self.runtime.on_inconsistent)
+        return ()
+
+    async def _read_record(
+        self, txn: Transaction, transition: Transition, namespace_uuid: str, mount_uuid: str, record: str
+    ) -> Sequence[Event]:
+        """The mount is looked up in the current state. If it has changed since the write, a gap follows."""
+        scope = await _find_scope(txn, namespace_uuid)
+        table = None if scope is None else await find_mount_table(txn, scope)
+        mount = None if table is None else table.by_uuid.get(mount_uuid)
+        if scope is None or table is None or mount is None or not self._has_events(mount):
+            return ()
+        before, after = await self._decrypt(transition)
+        if before == after:  # encrypted again, or sent again by a primary
+            return ()
+        now = self.runtime.now()
+        described = self.describer.describe(self.describer.version(mount.options), record, before, after, now)
+        mount_path = table.path_by_uuid[mount_uuid]
+        return [
+            self._locate(event, _derive_id(transition, number), now, scope, mount_path, mount)
+            for number, event in enumerate(described)
+        ]
+
+    def _locate(
+        self, event: MountEvent, event_id: str, now: datetime, scope: Scope, mount_path: str, mount: Mount
+    ) -> Event:
+        return Event(
+            id=event_id,
+            time=now,
+            type=event.type,
+            namespace=scope.path,
+            engine=mount.type,
+            mount_path=mount_path,
+            mount_accessor=mount.accessor,
+            mount_version=self.describer.version(mount.options),
+            path=mount_path + event.path,
+            data_path=event.data_path and mount_path + event.data_path,
+            details=event.details,
+        )
+
+    async def _read_table(self, txn: Transaction, transition: Transition, namespace_uuid: str) -> Sequence[Gap]:
+        if transition.key == txn.physical(TABLE_PATH):
+            return _compare_namespaces(*map(Namespaces.decode, await self._decrypt(transition)))
+        scope = await _find_scope(txn, namespace_uuid)
+        if scope is None or transition.key != txn.physical(scope.shared(MOUNTS_NAME)):
+            return ()
+        before, after = map(self._find_places, await self._decrypt(transition))
+        changed = [mount_uuid for mount_uuid, place in before.items() if after.get(mount_uuid) != place]
+        paths = {places[each][0] for each in changed for places in (before, after) if each in places}
+        return [Gap(scope.path, path) for path in sorted(paths)]
+
+    def _find_places(self, record: bytes | None) -> dict[str, tuple[str, str]]:
+        """Return the path and the version of each mount with events in a table, by UUID."""
+        table = decode_if_present(record)
+        return {
+            mount.uuid: (path, self.describer.version(mount.options))
+            for path, mount in ({} if table is None else table.mounts).items()
+            if self._has_events(mount)
+        }
+
+    def _has_events(self, mount: Mount) -> bool:
+        return mount.kind is Kind.SECRET and mount.type == self.describer.engine
+
+    async def _decrypt(self, transition: Transition) -> list[bytes | None]:
+        barrier = self.barrier()
+        while True:
+            try:
+                return barrier.decrypt_all((transition.key,) * 2, transition.values())
+            except UnknownTerm:
+                if not await barrier.refresh():
+                    raise
+
+
+def _open_names(barrier: Barrier, key: bytes) -> Iterator[str]:
+    """Yield the segments of a record's path after its class. Most callers need only the first, which are cached."""
+    end = 1
+    while end < len(key):
+        segment = segment_at(key, end)
+        yield barrier.open_segments(key[:end], (segment,))[0]
+        end += len(segment)
+
+
+async def _find_scope(txn: Transaction, namespace_uuid: str) -> Scope | None:
+    if not namespace_uuid:
+        return ROOT
+    namespaces = await stored_namespaces(txn)
+    path = namespaces.paths_by_uuid.get(namespace_uuid)
+    return None if path is None else namespaces.scope(path)
+
+
+def _compare_namespaces(before: Namespaces, after: Namespaces) -> Sequence[Gap]:
+    """Return the namespaces that were deleted, locked or unlocked, with their descendants."""
+    changed = tuple(path for path, entry in before.by_path.items() if after.by_path.get(path) != entry)
+    return [Gap(path) for path in before.by_path if path.startswith(changed)]
+
+
+def _derive_id(transition: Transition, number: int) -> str:
+    parts = (transition.key, *((stored or b"")[:_UNIQUE_BYTES] for stored in (transition.before, transition.after)))
+    return str(uuid.UUID(bytes=hashlib.sha256(repr((parts, number)).encode()).digest()[:16], version=4))
