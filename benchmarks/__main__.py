@@ -11,6 +11,7 @@ from holdfast.benchmarks.audit_search import audit_search
 from holdfast.benchmarks.browsing import browse
 from holdfast.benchmarks.calls.command import calls
 from holdfast.benchmarks.consensus import consensus
+from holdfast.benchmarks.events import events
 from holdfast.benchmarks.fleet.command import fleet
 from holdfast.benchmarks.isolation.command import isolation
 from holdfast.benchmarks.overload import overload
@@ -39,6 +40,7 @@ def main() -> None:
       holdfast-bench scale --secrets 100000
       holdfast-bench browse
       holdfast-bench requests
+      holdfast-bench events
       holdfast-bench stalls
       holdfast-bench isolation
       holdfast-bench audit-search
@@ -60,6 +62,7 @@ main.add_command(requests)
 main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
+main.add_command(events)
 main.add_command(stalls)
 main.add_command(isolation)
 main.add_command(audit_search)
