@@ -16,6 +16,7 @@ from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.server.rollback import tokens
 from holdfast.server.rollback.area import Area
+from holdfast.server.rollback.periods import find_period
 from holdfast.server.rollback.report import Severity
 
 
@@ -46,6 +47,7 @@ class Lifetimes:
         self._tokens: dict[str, TokenEntry] = {}
         self._lost_mounts: set[str] = set()
         self._former_members: set[str] = set()
+        self._renewed_periodic: set[str] = set()
 
     async def report(self) -> None:
         """Add a finding for each credential that is at risk. `Run.disabled` must be complete."""
@@ -55,6 +57,9 @@ class Lifetimes:
         for path, mount in (await run.snapshot.mounts(namespace.scope)).mounts.items():
             if run.baseline.mounts.get(mount.uuid) != namespace.path + path or namespace.path + path in run.disabled:
                 self._lost_mounts.add(mount.uuid)
+        for token in self._tokens.values():
+            if tokens.was_renewed(run, token) and await find_period(namespace, token):
+                self._renewed_periodic.add(token.accessor)
         await self._find_former_members()
         await self._report_tokens()
         await self._report_leases()
@@ -115,7 +120,7 @@ class Lifetimes:
         risks = self._assess_common(token, path)
         if token.entity_id in self._former_members:
             risks.append(_unavoidable("its entity has left an external group"))
-        if token.period_s and tokens.was_renewed(self._namespace.run, token):
+        if token.accessor in self._renewed_periodic:
             risks.append(_avoidable("it is periodic, and Vault's API cannot repeat its last renewal"))
         if token.num_uses and (terms is None or token.num_uses < terms.uses):
             risks.append(_avoidable("Vault's API cannot lower its remaining uses"))

@@ -21,6 +21,7 @@ from holdfast.core.tokens import global_store, store
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.validity import load_valid_token
 from holdfast.server.rollback.area import Area, Run, for_each
+from holdfast.server.rollback.periods import find_period
 from holdfast.server.rollback.report import Severity
 from holdfast.server.rollback.snapshot import Snapshot, parse_time
 from holdfast.server.rollback.vault import Rejected
@@ -106,8 +107,7 @@ async def _carry_token(namespace: Area, valid: dict[str, TokenEntry], revoked: s
 async def _renew_token(namespace: Area, ours: TokenEntry, current: dict[str, Any]) -> None:
     increment = max(1, ours.remaining_s(namespace.run.snapshot.runtime.now()))
     expiry = f"it expires at {current['expire_time']}"
-    role = await namespace.read_holdfast(f"auth/token/roles/{current['role']}") if current.get("role") else None
-    period_s = role["token_period"] if role else ours.period_s  # with a period, Vault ignores the increment
+    period_s = await find_period(namespace, ours)
     if period_s > current["ttl"] and _WHOLE_PERIODS not in namespace.run.report.accepted:
         if ours.expires and parse_time(current["expire_time"]) < ours.expires:
             reason = (

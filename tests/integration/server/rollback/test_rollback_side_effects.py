@@ -13,8 +13,10 @@ from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 
-PERIODS = {"shortened": ("24h", "1h"), "removed": ("24h", 0), "added-later": (0, 0)}
+PERIODS = {"shortened": ("24h", "1h"), "removed": ("24h", 0), "added-later": (0, 0), "deleted": ("24h", 0)}
 """The period of each token role at the import, and at the renewal."""
+LOGIN_ROLES = {"approle": "auth/approle/role/app", "userpass": "auth/userpass/users/app"}
+"""These get a period after the renewal."""
 UNCLEARED = "uncleared-value:pki/config/cluster"
 
 
@@ -28,6 +30,13 @@ def fill(vault: Api) -> dict[str, str]:
     for name, (period, _) in PERIODS.items():
         vault.write(f"auth/token/roles/{name}", token_period=period)
         tokens[name] = vault.write(f"auth/token/create/{name}", policies=["default"], ttl="30m")
+    for name in LOGIN_ROLES:
+        vault.write(f"sys/auth/{name}", type=name)
+    vault.write(LOGIN_ROLES["approle"], role_id="app", token_ttl="30m")
+    secret_id = vault.write("auth/approle/role/app/secret-id")["data"]["secret_id"]
+    tokens["approle"] = vault.write("auth/approle/login", role_id="app", secret_id=secret_id)
+    vault.write(LOGIN_ROLES["userpass"], password="password", token_ttl="30m")
+    tokens["userpass"] = vault.write("auth/userpass/login/app", password="password")
     for name in ("replaced", "disabled", "old"):
         vault.write(f"sys/auth/{name}", type="userpass")
         vault.write(f"sys/quotas/rate-limit/{name}", path=f"auth/{name}/", rate=500)
@@ -41,7 +50,9 @@ def change(cluster: Api, accessors: dict[str, str]) -> None:
         cluster.write(f"auth/token/roles/{name}", token_period=period)
     for accessor in accessors.values():
         cluster.write("auth/token/renew-accessor", accessor=accessor, increment="1h")
-    cluster.write("auth/token/roles/added-later", token_period="24h")
+    for path in ("auth/token/roles/added-later", *LOGIN_ROLES.values()):
+        cluster.write(path, token_period="24h")
+    cluster.call("DELETE", "auth/token/roles/deleted")
     for name in ("replaced", "disabled"):
         cluster.call("DELETE", f"sys/auth/{name}")
     eventually(lambda: cluster.request("POST", "sys/auth/replaced", {"type": "userpass"}).ok, "the path is free")
@@ -64,7 +75,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SimpleNamespace]:
         first = saved.run(vault)
         tokens = {name: look_up(vault, accessor) for name, accessor in accessors.items()}
         second = saved.run(vault, accepted=[UNCLEARED, "whole-periods"])
-        yield SimpleNamespace(vault=vault, first=first, tokens=tokens, second=second)
+        yield SimpleNamespace(vault=vault, first=first, tokens=tokens, second=second, offline=saved.list_losses())
 
 
 def test_quota_of_a_replaced_mount_still_applies(site: SimpleNamespace) -> None:
@@ -75,9 +86,19 @@ def test_quota_of_a_moved_mount_gives_way_to_its_copy(site: SimpleNamespace) -> 
     assert sorted(site.vault.list("sys/quotas/rate-limit")) == ["old-moved-1", "replaced"]
 
 
-@pytest.mark.parametrize("name", PERIODS)
+@pytest.mark.parametrize("name", ["shortened", "removed", "added-later", *LOGIN_ROLES])
 def test_changed_period_of_a_role_extends_no_token(site: SimpleNamespace, name: str) -> None:
     assert site.tokens[name]["ttl"] <= 3600
+
+
+def test_period_of_a_deleted_role_extends_no_token(site: SimpleNamespace) -> None:
+    assert "last_renewal" not in site.tokens["deleted"]
+
+
+@pytest.mark.parametrize("name", ["added-later", *LOGIN_ROLES])
+def test_token_whose_role_gained_a_period_is_listed(site: SimpleNamespace, name: str) -> None:
+    for report in (site.offline, site.first):
+        assert any(item.name == site.tokens[name]["accessor"] and "period" in item.reason for item in report.findings)
 
 
 def test_whole_period_is_granted_only_if_accepted(site: SimpleNamespace) -> None:
