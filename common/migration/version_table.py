@@ -18,9 +18,10 @@ class Added:
     """A field that a release added to a stored object."""
 
     since: Number
-    """The first tested release that has it. If `absent` and `before` are set and differ, it is the very first."""
+    """The first release that has it, by Vault's source and change log."""
     _: KW_ONLY
     backports: Sequence[Number] = ()
+    """The patch releases of earlier series that have it, if the change log names them."""
     before: Any = None
     """The value that describes a release without the field. None stands for an empty value or Holdfast's default."""
     absent: Any = None
@@ -45,50 +46,57 @@ class StricterLogin:
     fix: str
 
 
-_ZERO = Added((1, 19), absent=0)
-_FALSE = Added((1, 19), absent=False)
-_DELTA_CRLS = {"delta_crl_distribution_points": Added((1, 21), restricts=False)}
+_DELTA_CRLS = {"delta_crl_distribution_points": Added((1, 20), restricts=False)}
+_JWT = {"namespace_in_state": Added((1, 6), absent=False)}
 _DIRECTORY = {
-    "connection_timeout": _ZERO,
-    "dereference_aliases": Added((1, 19), before="never", reads_empty=True),
+    "connection_timeout": Added((1, 13, 2), backports=((1, 11, 10), (1, 12, 6)), absent=0),
+    "dereference_aliases": Added((1, 14), before="never", reads_empty=True),
     "enable_samaccountname_login": Added((1, 19), restricts=False),
-    "request_timeout": _ZERO,
+    "request_timeout": Added((1, 3, 1), absent=0),
 }
 _LDAP_LOGINS = {
     **_DIRECTORY,
-    "case_sensitive_names": Added((1, 1), before=True, absent=True),
+    "case_sensitive_names": Added((0, 10), before=True, absent=True),
     "schema": Added((2, 0), before="openldap", restricts=False),
-    "use_pre111_group_cn_behavior": Added((1, 19), before=True, absent=True),
-    "userfilter": Added((1, 19), before="({{.UserAttr}}={{.Username}})"),
+    "use_pre111_group_cn_behavior": Added((1, 1, 4), before=True, absent=True),
+    "userfilter": Added((1, 9), before="({{.UserAttr}}={{.Username}})"),
 }
 
 FIELDS: Mapping[str, Mapping[str, Added]] = {
-    "auth/azure/config": dict.fromkeys(("max_retries", "max_retry_delay", "retry_delay", "root_password_ttl"), _ZERO),
-    "auth/jwt/config": {"namespace_in_state": _FALSE},
-    "auth/kerberos/config/ldap": _LDAP_LOGINS,
-    "auth/kubernetes/config": {"disable_iss_validation": _FALSE},
-    "auth/kubernetes/role/*": {
-        "alias_name_source": Added((1, 19), before="serviceaccount_uid", reads_empty=True),
-        "bound_service_account_namespace_selector": Added((1, 19), restricts=False),
+    "auth/azure/config": {
+        **dict.fromkeys(("max_retries", "max_retry_delay", "retry_delay"), Added((1, 15), absent=0)),
+        "root_password_ttl": Added((1, 13), absent=0),
     },
-    "auth/ldap/config": {**_LDAP_LOGINS, "rotation_url": Added((1, 21), restricts=False)},
-    "auth/oidc/config": {"namespace_in_state": _FALSE},
-    "database/config/*": {"verify_connection": _FALSE},
-    "database/roles/*": {"credential_type": Added((1, 19), before="password")},
+    "auth/jwt/config": _JWT,
+    "auth/kerberos/config/ldap": _LDAP_LOGINS,
+    "auth/kubernetes/config": {"disable_iss_validation": Added((1, 5), absent=False)},
+    "auth/kubernetes/role/*": {
+        "alias_name_source": Added((1, 9), before="serviceaccount_uid", reads_empty=True),
+        "bound_service_account_namespace_selector": Added((1, 16), restricts=False),
+    },
+    "auth/ldap/config": {
+        **_LDAP_LOGINS,
+        "rotation_url": Added((1, 21), restricts=False),
+        # Vault 1.1.1 to 1.1.3 ignore the case of "CN". A later release stores true when it first reads the record.
+        "use_pre111_group_cn_behavior": Added((1, 1, 4), before=False, absent=True),
+    },
+    "auth/oidc/config": _JWT,
+    "database/config/*": {"verify_connection": Added((1, 18), absent=False)},
+    "database/roles/*": {"credential_type": Added((1, 11), before="password")},
     "ldap/config": _DIRECTORY,
-    "pki/config/acme": {"max_ttl": Added((1, 19), matters=lambda config: 0 < config["max_ttl"] < 90 * 86_400)},
+    "pki/config/acme": {"max_ttl": Added((1, 17), matters=lambda config: 0 < config["max_ttl"] < 90 * 86_400)},
     "pki/config/crl": {
-        "auto_rebuild_grace_period": Added((1, 19), before="12h"),
-        "delta_rebuild_interval": Added((1, 19), before="15m"),
+        "auto_rebuild_grace_period": Added((1, 12), before="12h"),
+        "delta_rebuild_interval": Added((1, 12), before="15m"),
         # Holdfast's CRLs have no limit, whatever the value.
         "max_crl_entries": Added((1, 19), before=100_000, reads_empty=True, matters=lambda _: False),
-        "ocsp_expiry": Added((1, 19), before="12h"),
+        "ocsp_expiry": Added((1, 12), before="12h"),
     },
     "pki/config/urls": _DELTA_CRLS,
     "pki/issuer/*": _DELTA_CRLS,
     "pki/roles/*": {
-        "allow_wildcard_certificates": Added((1, 19), before=True, absent=True),
-        "generate_lease": Added((1, 1), absent=True),
+        "allow_wildcard_certificates": Added((1, 9, 4), backports=((1, 8, 9),), before=True, absent=True),
+        "generate_lease": Added((0, 7), absent=True),
         "serial_number_source": Added(
             (1, 19),
             before="json-csr",  # but only a serial number that the role allows
@@ -96,7 +104,7 @@ FIELDS: Mapping[str, Mapping[str, Added]] = {
         ),
     },
     "ssh/roles/*": {
-        "algorithm_signer": Added((1, 19), before="ssh-rsa"),
+        "algorithm_signer": Added((1, 4, 3), before="ssh-rsa"),
         "allow_empty_principals": Added(
             (1, 17, 6),
             backports=((1, 15, 15), (1, 16, 10)),
@@ -105,7 +113,7 @@ FIELDS: Mapping[str, Mapping[str, Added]] = {
             matters=lambda role: role["key_type"] == "ca" and not role["allow_empty_principals"],
         ),
     },
-    "sys/quotas/rate-limit/*": {"group_by": Added((1, 21), before="ip", reads_empty=True)},
+    "sys/quotas/rate-limit/*": {"group_by": Added((1, 20), before="ip", reads_empty=True)},
 }
 
 _IN_ALL_VERSIONS: Mapping[str, Mapping[str, Any]] = {
@@ -165,6 +173,12 @@ def absent_values(route: str, version: Version) -> dict[str, Any]:
             is_earlier = field.before is not None and version.predates(field.since, field.backports)
             values[name] = field.before if is_earlier else field.absent
     return values
+
+
+def find_missing_restrictions(route: str, version: Version) -> list[str]:
+    """Return the fields that can restrict an object, and that a version lacks."""
+    fields = FIELDS.get(route, {}).items()
+    return sorted(name for name, field in fields if field.restricts and version.predates(field.since, field.backports))
 
 
 def implied_values(route: str) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.common.migration.version_table import FIELDS
+from holdfast.common.migration.version_table import FIELDS, find_missing_restrictions
 from holdfast.core.mounts.table import AUTH_PREFIX, Kind
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.proto.errors import FailedPrecondition
@@ -63,8 +63,8 @@ async def _find_missing_restrictions(plan: Rollback) -> AsyncIterator[Finding]:
     for scope in (await stored_namespaces(plan.snapshot.transaction())).scopes():
         for mount in (await plan.snapshot.mounts(scope)).mounts.values():
             types.add(f"{AUTH_PREFIX if mount.kind is Kind.AUTH else ''}{mount.type}/")
-    for route, fields in FIELDS.items():
-        names = sorted(name for name, added in fields.items() if added.restricts and added.since > version.number)
+    for route in FIELDS:
+        names = find_missing_restrictions(route, version)
         if names and route.startswith(tuple(types)):
             reason = f"{version} lacks {', '.join(names)}: an object that gains such a restriction is disabled there"
             yield Finding(Severity.WITHHELD, "new restrictions in", route, reason)

@@ -18,6 +18,7 @@ from support.fork_server import extend_election_timeouts
 from support.openapi import CAPTURE, operations
 from support.rehearsal_estate import rule, token_with
 from support.running import running_cluster
+from support.servers import slapd
 from support.vault_snapshots import Api
 from support.vault_versions import OLDEST, VERSIONS, vault_of
 
@@ -138,6 +139,31 @@ def test_difference_in_listing_names_the_rule_and_not_a_token(tmp_path: Path) ->
     }
 
 
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(("server", "is_member"), [(OLDEST, True), ("1.21", False)])
+def test_ldap_group_is_named_as_in_the_serving_version(server: str, is_member: bool, tmp_path: Path) -> None:
+    def log_in(api: Api) -> Any:
+        return api.write("auth/ldap/login/ada", password=slapd.PASSWORDS["ada"])["auth"]["policies"]
+
+    with (
+        slapd.slapd(tmp_path) as directory,
+        vault_of(OLDEST) as vault,
+        running_cluster(1, lambda cluster: extend_election_timeouts(cluster.nodes)) as running,
+        contextlib.closing(Api.of_cluster(running)) as cluster,
+    ):
+        vault.write("sys/auth/ldap", type="ldap")
+        account = {"url": directory.plain, "binddn": slapd.SEARCHER, "bindpass": slapd.PASSWORDS["searcher"]}
+        bases = {"userdn": f"ou=people,{slapd.BASE}", "groupdn": f"ou=groups,{slapd.BASE}"}
+        vault.write("auth/ldap/config", **account, **bases, userattr="uid", groupattr="memberOf")  # names from DNs
+        vault.write("auth/ldap/groups/ops", policies="ops")
+        vault.upgrade(server)
+        snapshot = vault.save_snapshot(tmp_path / "vault.snap")
+        holdfast = Holdfast(running, **vault.environment)
+        holdfast(f"migrate vault-snapshot -verify {snapshot}", stdin="\n".join(vault.keys[:2]))
+        assert ("ops" in log_in(vault)) == is_member
+        assert log_in(cluster) == log_in(vault)
+
+
 def check_table(vault: Api, version: Version) -> None:
     """Compare the releases in the table with the parameters that a Vault declares."""
     served = operations(vault.call("GET", "sys/internal/specs/openapi"))
@@ -146,7 +172,7 @@ def check_table(vault: Api, version: Version) -> None:
         name
         for route in FIELDS.keys() & declared.keys()
         for name, field in FIELDS[route].items()
-        if (name in declared[route]) == version.predates(field.since)
+        if (name in declared[route]) == version.predates(field.since, field.backports)
     }
     assert wrong <= {"verify_connection"}  # Vault 1.1 declares it, but does not store it
 

@@ -10,7 +10,7 @@ from support.vault_versions import VERSIONS
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
 from holdfast.client.migration.snapshot.report import Severity
 from holdfast.common.migration.comparison import Schema
-from holdfast.common.migration.version_table import FIELDS
+from holdfast.common.migration.version_table import FIELDS, find_missing_restrictions
 from holdfast.common.migration.versions import TESTED_IMPORTS, TESTED_ROLLBACKS, Version, format_number, format_releases
 
 
@@ -86,6 +86,31 @@ def test_auth_method_is_withheld_while_its_legacy_mfa_applies(history: str, is_w
     report, steps = translate(vault_with(history, "auth/ldap", records))
     assert report.has_failed("auth method", "auth/m/") == is_withheld
     assert any(step.path == "auth/m/config" for step in steps) != is_withheld
+
+
+@pytest.mark.parametrize(
+    ("history", "mount", "record", "is_set"),
+    [("", "ldap", "config", False), ("1.21.4", "ldap", "config", True), ("", "kerberos", "config/ldap", True)],
+)
+def test_group_cn_is_case_sensitive_as_in_the_source(history: str, mount: str, record: str, is_set: bool) -> None:
+    _, steps = translate(vault_with(history, f"auth/{mount}", {record: {"url": "ldap://127.0.0.1"}}))
+    config = [step.data for step in steps if step.path == f"auth/m/{record}"][-1]
+    assert config["use_pre111_group_cn_behavior"] == is_set
+
+
+@pytest.mark.parametrize(
+    ("version", "route", "missing"),
+    [
+        ("1.9.3", "pki/roles/*", ["allow_wildcard_certificates", "serial_number_source"]),
+        ("1.9.4", "pki/roles/*", ["serial_number_source"]),
+        ("1.14.9", "auth/ldap/config", []),
+        ("1.16.9", "ssh/roles/*", ["allow_empty_principals"]),
+        ("1.16.10", "ssh/roles/*", []),
+        ("1.20.0", "sys/quotas/rate-limit/*", []),
+    ],
+)
+def test_untested_version_lacks_only_later_restrictions(version: str, route: str, missing: list[str]) -> None:
+    assert find_missing_restrictions(route, Version.parse(version)) == missing
 
 
 @pytest.mark.parametrize(("schema", "lost"), [("openldap", []), ("ad", ["auth/m/schema"])])
