@@ -26,7 +26,7 @@ import select
 import stat
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.audit_devices.common.destinations import STDOUT, UNRESTRICTED, Destinations
@@ -100,6 +100,12 @@ class FileDevice:
             _check_regular(settings.path)
             with contextlib.suppress(FileNotFoundError), settings.path.open("rb") as file:
                 _check_content(file.fileno())
+
+    def lock_file(self, options: Mapping[str, str], *, node_id: str) -> contextlib.AbstractContextManager[None] | None:
+        """Return a context that holds the log file without changing it, or None for standard output and for a pipe."""
+        if self.log_file(options, node_id=node_id) is None:
+            return None
+        return _locking(_Settings(options, node_id), self._destinations)
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options, node_id)
@@ -363,24 +369,9 @@ class _FileSink:
         go_on: whether to resume the hash chain from the last line on disk (in this file or the newest rotated file).
             Otherwise the chain continues from its state in memory.
         """
-        settings = self._settings
-        self._destinations.check_path(settings.node_path, "file_path")
-        if settings.path != settings.node_path:
-            self._destinations.check_unprotected(settings.path, "file_path")
-        _check_regular(settings.path)
-        flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-        descriptor = os.open(settings.path, flags, settings.mode)
+        descriptor = _open_locked(self._settings, self._destinations)
         try:
             status = os.fstat(descriptor)
-            if not stat.S_ISREG(status.st_mode):
-                raise FailedPrecondition(_NOT_REGULAR)
-            try:
-                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise FailedPrecondition(
-                    "another process is writing this file: give each node its own file, with {node_id} in file_path"
-                ) from None
-            _check_content(descriptor)
             size = _whole_lines(descriptor, status.st_size)
             if size < status.st_size:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
@@ -458,6 +449,43 @@ class _PipeSink(_FileSink):
         self._chain.start_new_chain()
         os.close(self._descriptor)
         self._descriptor = -1
+
+
+def _open_locked(settings: _Settings, destinations: Destinations) -> int:
+    """Open or create the log file, lock it, and return its descriptor. Raises OSError or FailedPrecondition."""
+    destinations.check_path(settings.node_path, "file_path")
+    if settings.path != settings.node_path:
+        destinations.check_unprotected(settings.path, "file_path")
+    _check_regular(settings.path)
+    flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+    descriptor = os.open(settings.path, flags, settings.mode)
+    try:
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+            raise FailedPrecondition(_NOT_REGULAR)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise FailedPrecondition(
+                "another process is writing this file: give each node its own file, with {node_id} in file_path"
+            ) from None
+        _check_content(descriptor)
+    except BaseException:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+@contextlib.contextmanager
+def _locking(settings: _Settings, destinations: Destinations) -> Iterator[None]:
+    is_new = not os.path.lexists(settings.path)
+    descriptor = _open_locked(settings, destinations)
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            if is_new and not os.fstat(descriptor).st_size:
+                settings.path.unlink()
+        os.close(descriptor)
 
 
 def _check_regular(path: Path) -> None:

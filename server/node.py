@@ -744,7 +744,13 @@ class Node:
                 self._workers.follow_log,
             ).mounts(),
             *PreflightPaths(
-                self._raft, self._network, self._barrier, self._plugins, self._plugin_host.settings, runtime
+                self._raft,
+                self._network,
+                self._barrier,
+                self._plugins,
+                self._plugin_host.settings,
+                self._auditing.devices,
+                runtime,
             ).mounts(),
             AzureVaultEngine(self._config.azure).mount(),
             capacity_mount(self._config.node_id, self._read_limits),

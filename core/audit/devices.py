@@ -19,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence, Set
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -34,7 +34,15 @@ from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
 from holdfast.core.drill import is_drill
-from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, WritesFiles, chain_mac
+from holdfast.core.plugin.audit_device import (
+    AuditDeviceType,
+    AuditSink,
+    Chain,
+    LocksFile,
+    SingleWriter,
+    WritesFiles,
+    chain_mac,
+)
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError
 from holdfast.storage.transaction import Transaction
@@ -372,6 +380,28 @@ class AuditDevices:
             yield problem
         finally:
             await candidate.close()
+
+    @asynccontextmanager
+    async def try_destination(self, device: Device) -> AsyncIterator[str]:
+        """Hold a device's destination open on this node, without writing to it. Yields the error, or "" on success."""
+        async with AsyncExitStack() as stack:
+            problem = ""
+            try:
+                async with asyncio.timeout(TEST_S):
+                    await self._open_destination(device, stack)
+            except Exception as error:  # noqa: BLE001  (a plugin: whatever it raises, the device is of no use)
+                problem = describe_error(error)
+            yield problem
+
+    async def _open_destination(self, device: Device, stack: AsyncExitStack) -> None:
+        if not self._allow_api_creation:
+            raise FailedPrecondition(_NO_API_CREATION)
+        kind = self.types[device.type]
+        if isinstance(kind, LocksFile) and (lock := kind.lock_file(device.settings, node_id=self._node_id)):
+            await asyncio.to_thread(stack.enter_context, lock)
+        else:
+            sink = await kind.open(device.settings, Chain(lambda _: ""), node_id=self._node_id)
+            stack.push_async_callback(sink.close)
 
     async def can_record(self, txn: Transaction) -> bool:
         """Return whether this node could audit a request. It writes a test entry to each enabled device."""

@@ -15,6 +15,7 @@ import hashlib
 import hmac
 import json
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
@@ -178,6 +179,18 @@ class WritesFiles(Protocol):
     def folder(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
         """Return the directory that a device with these options writes to, or None if it is not on a known
         local disk."""
+        ...
+
+
+@runtime_checkable
+class LocksFile(Protocol):
+    """An audit device type whose `open` may change a file, which another program may still be writing."""
+
+    def lock_file(self, options: Mapping[str, str], *, node_id: str) -> AbstractContextManager[None] | None:
+        """Return a context that holds the file as `open` would, but leaves it as it was; None if there is no file.
+
+        Entering it blocks, and raises OSError or FailedPrecondition.
+        """
         ...
 
 

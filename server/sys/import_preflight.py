@@ -1,4 +1,4 @@
-"""`sys/import/preflight`: has one node try a connection or a plugin's handshake. Nothing is stored.
+"""`sys/import/preflight`: has one node try a connection, an audit device or a plugin's handshake. Nothing is stored.
 
 The leader authorizes and audits the request, and passes it to the node. The client decides the order of the attempts.
 """
@@ -7,12 +7,15 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
 from typing import Any
 
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.runtime import Runtime
 from holdfast.common import insecure, json_codec
+from holdfast.core.audit.devices import AuditDevices
+from holdfast.core.audit.table import Device, new_device
 from holdfast.core.drill import check_not_drill
 from holdfast.core.imports.engine import find_content
 from holdfast.core.imports.state import Phase, import_state
@@ -28,6 +31,7 @@ from holdfast.core.plugin.binary.process import Settings
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.hooks import resolve_hooks
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.core.shares.queue import NODE
@@ -55,12 +59,20 @@ _NAME = "preflight"
 _ATTEMPT = {
     "node_id": Text("The node that makes the attempt.", required=True),
     "attempt_id": Text("A unique ID. A request that repeats it gets the first one's result.", required=True),
+}
+_AUDIT_DEVICE = {
+    **_ATTEMPT,
+    "type": Text("The type of the audit device.", required=True),
+    "options": Options("The options of the audit device."),
+}
+_OF_PLUGIN = {
+    **_ATTEMPT,
     "kind": Text("The kind of plugin.", required=True, choices=catalog.KINDS),
     "name": Text("The name of the plugin, or of the built-in type.", required=True),
 }
-_CONNECTION = {**_ATTEMPT, "config": Object("The configuration, as an import writes it.", required=True, secret=True)}
+_CONNECTION = {**_OF_PLUGIN, "config": Object("The configuration, as an import writes it.", required=True, secret=True)}
 _PLUGIN = {
-    **_ATTEMPT,
+    **_OF_PLUGIN,
     "version": Text("The plugin's version."),
     "command": Text("The file's name in the plugin directory. If omitted, the entry in the catalog is used."),
     "sha256": Text("The file's SHA-256, in hexadecimal."),
@@ -79,6 +91,7 @@ class PreflightPaths:
         barrier: Callable[[], Barrier],
         plugins: Sequence[Plugin],
         settings: Settings | None,
+        devices: AuditDevices,
         runtime: Runtime,
     ) -> None:
         self._raft = raft
@@ -86,6 +99,7 @@ class PreflightPaths:
         self._barrier = barrier
         self._probes = {(one.kind, one.type): resolve_hooks(one.engine).connection_probe for one in plugins}
         self._settings = settings
+        self._devices = devices
         self._runtime = runtime
         self._attempts: dict[str, asyncio.Task[dict[str, str]]] = {}
         network.serve(_CALL, self._serve)
@@ -94,6 +108,9 @@ class PreflightPaths:
         """Return the system mount."""
         read = node_operation(self._read, "Read the nodes, and what keeps this cluster from importing.")
         attempts = {
+            "audit-device": node_operation(
+                self._relay_device, "Have a node open an audit device, without writing an entry.", _AUDIT_DEVICE
+            ),
             "connection": node_operation(self._relay, "Have a node log in to an external system.", _CONNECTION),
             "plugin": node_operation(self._relay, "Have a node complete a plugin's handshake.", _PLUGIN),
         }
@@ -109,7 +126,23 @@ class PreflightPaths:
     async def _read(self, ctx: ActionContext) -> Response:
         content = await find_content(await self._check_allowed(ctx))
         nodes = sorted(peer.member.node_id for peer in self._raft.status().peers)
-        return Response(data={"nodes": nodes, "content": content, "forbids_insecure_settings": insecure.is_forbidden()})
+        return Response(
+            data={
+                "nodes": nodes,
+                "content": content,
+                "forbids_insecure_settings": insecure.is_forbidden(),
+                "tries_audit_devices": True,
+            }
+        )
+
+    async def _relay_device(self, ctx: ActionContext) -> Response:
+        await self._check_allowed(ctx)
+        async with AsyncExitStack() as stack:
+            if ctx.data["node_id"] != self._raft.status().node_id:
+                with suppress(InvalidArgument):  # the node reports it
+                    # As in an import, the leader holds the device open, to detect a file that several nodes share.
+                    await stack.enter_async_context(self._devices.try_destination(self._to_device(ctx.data)))
+            return await self._send(dict(ctx.data))
 
     async def _relay(self, ctx: ActionContext) -> Response:
         txn = await self._check_allowed(ctx)
@@ -118,6 +151,9 @@ class PreflightPaths:
             if (entry := await catalog.select(txn, data["kind"], data["name"], data["version"])) is None:
                 return Response(data={"outcome": "failed", "problem": "this version is not in the catalog"})
             data |= {"command": entry.command, "sha256": entry.sha256, "args": entry.args, "env": entry.env}
+        return await self._send(data)
+
+    async def _send(self, data: Mapping[str, Any]) -> Response:
         payload = json_codec.dumps(data).encode()
         try:
             if data["node_id"] == self._raft.status().node_id:
@@ -152,6 +188,9 @@ class PreflightPaths:
 
     async def _attempt(self, data: Mapping[str, Any]) -> dict[str, str]:
         try:
+            if "type" in data:
+                async with self._devices.try_destination(self._to_device(data)) as problem:
+                    return {"outcome": "failed" if problem else "passed", "problem": problem}
             await (self._connect(data) if "config" in data else check_handshake(self._settings, _to_entry(data)))
         except Fatal:
             raise
@@ -164,6 +203,17 @@ class PreflightPaths:
                 outcome = "unknown"
             return {"outcome": outcome, "problem": error.message}
         return {"outcome": "passed", "problem": ""}
+
+    def _to_device(self, data: Mapping[str, Any]) -> Device:
+        return new_device(
+            self._devices.types,
+            type_name=data["type"],
+            options=data["options"] or {},
+            description="",
+            uuid="",
+            created="",
+            like_vault=True,
+        )
 
     async def _connect(self, data: Mapping[str, Any]) -> None:
         if (probe := self._probes.get((data["kind"], data["name"]))) is None:

@@ -29,6 +29,10 @@ EXIT_NOT_PASSED = 3
 
 _PASSED = "Passed. Cut over with the same variables, key options and -accepted."
 _PASSED_IN_PART = "Passed in part: without the server package, Vault was not compared and no rollback was planned."
+_REPLACE_DEVICES = (
+    "The import would fail to enable an audit device, and -accepted does not cover that. Correct its destination, or"
+    " run `holdfast audit enable` with the same path and other options."
+)
 _NOT_PASSED = "Not passed. If Vault's configuration has changed since the snapshot, run this again with a new one."
 
 
@@ -42,6 +46,8 @@ class _Outcome:
     findings: Sequence[Finding]
     """Those of the import."""
     differences: Sequence[Finding]
+    unusable_devices: Sequence[Finding]
+    """They cannot be accepted, because the import would still fail to enable them."""
     way_back: WayBack | None = None
     """None if no throwaway node can run here."""
 
@@ -54,7 +60,7 @@ class _Outcome:
     "--skip",
     multiple=True,
     metavar="NAME",
-    help="Do not try this connection or plugin, such as database/config/old. Can be repeated.",
+    help="Do not try this connection, audit device or plugin, such as database/config/old. Can be repeated.",
 )
 @pass_app
 def preflight(
@@ -70,9 +76,9 @@ def preflight(
     FILE is a new snapshot of Vault. The command imports it into a throwaway local node, compares that node with Vault
     as the cutover will, and prints what a rollback would lose. These steps need the server package.
 
-    Each node of the cluster connects to each database, directory and issuer, and completes each plugin's handshake.
-    An account is tried from one node at a time, and never again in this run once it was rejected. Nothing is written
-    to Vault or to the cluster, and no plugin is initialized.
+    Each node of the cluster connects to each database, directory and issuer, opens each audit device, and completes
+    each plugin's handshake. An account is tried from one node at a time, and never again in this run once it was
+    rejected. Nothing is written to Vault, to its audit logs or to the cluster, and no plugin is initialized.
 
     Use the variables, key options and -accepted that you will use for `migrate vault-snapshot -verify`. They are
     checked in the same way.
@@ -97,6 +103,7 @@ def preflight(
     except Terminated as ended:
         return -int(ended.args[0])
     problems = acceptance.select_findings(outcome.findings) + acceptance.select_differences(outcome.differences)
+    problems += outcome.unusable_devices
     fields, paragraphs = acceptance.describe()
     way_back = outcome.way_back
     facts = {
@@ -114,6 +121,7 @@ def preflight(
         _format_way_back(way_back) if way_back else "",
         verification.format_differences("Problems", problems),
         *paragraphs,
+        _REPLACE_DEVICES if outcome.unusable_devices else "",
         _NOT_PASSED if problems else _PASSED if way_back else _PASSED_IN_PART,
     )
     app.show(facts | fields, lambda: "\n\n".join(filter(None, parts)))
@@ -125,8 +133,8 @@ def _run_checks(
 ) -> _Outcome:
     from holdfast.client.cli.migrate import sources
     from holdfast.client.cli.progress import ProgressLine
-    from holdfast.client.migration.preflight.attempts import read_nodes, to_findings, try_targets
-    from holdfast.client.migration.preflight.targets import find_untried_devices, plan_preflight
+    from holdfast.client.migration.preflight.attempts import read_nodes, select_targets, to_findings, try_targets
+    from holdfast.client.migration.preflight.targets import AUDIT_DEVICE, plan_preflight
     from holdfast.client.migration.preflight.trial import stand_in, try_cutover
     from holdfast.client.migration.preflight.way_back import plan_way_back
     from holdfast.client.migration.snapshot import importer
@@ -144,12 +152,17 @@ def _run_checks(
         consul = stack.enter_context(sources.connect_to_consul(app, barrier, line.print_message))
         line.print_message("Translating the snapshot")
         plan, targets = plan_preflight(barrier, catalog)
-        targets = _mark_skipped(targets, skip)
-        targets += find_untried_devices(barrier, client.logical.read("sys/audit").data or ())
-        line.print_message("Trying the connections and plugins")
+        targets = select_targets(client, _mark_skipped(targets, skip))
+        line.print_message("Trying the connections, audit devices and plugins")
         attempts = try_targets(client, nodes, targets)
+        failures = to_findings(attempts)
         outcome = _Outcome(
-            nodes=nodes, targets=targets, attempts=attempts, findings=plan.findings, differences=to_findings(attempts)
+            nodes=nodes,
+            targets=targets,
+            attempts=attempts,
+            findings=plan.findings,
+            differences=[item for item in failures if item.kind != AUDIT_DEVICE],
+            unusable_devices=[item for item in failures if item.kind == AUDIT_DEVICE],
         )
         if holdfastd is None:
             return outcome
@@ -189,7 +202,8 @@ def _format_way_back(way_back: WayBack) -> str:
 
 def _mark_skipped(targets: Sequence[Target], names: Sequence[str]) -> list[Target]:
     if unknown := sorted(set(names) - {target.name for target in targets}):  # the account that was meant would be tried
-        raise LocalError(f"the snapshot has no connection or plugin {unknown[0]}: correct -skip.", field="skip")
+        message = f"the snapshot has no connection, audit device or plugin {unknown[0]}: correct -skip."
+        raise LocalError(message, field="skip")
     return [replace(target, skipped="-skip names it") if target.name in names else target for target in targets]
 
 

@@ -7,9 +7,10 @@ import threading
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from typing import NamedTuple
 
-from holdfast.client.migration.preflight.targets import PLUGIN, Target, find_imported_plugins
+from holdfast.client.migration.preflight.targets import AUDIT_DEVICE, PLUGIN, Target, find_imported_plugins
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.importer import read_catalog
 from holdfast.client.sync import Client
@@ -21,6 +22,7 @@ PATH = "sys/import/preflight"
 
 _CONCURRENCY = 4
 _WITHOUT_REJECTION = (PASSED, "failed")
+_ROUTES = {AUDIT_DEVICE: "audit-device", PLUGIN: "plugin"}
 
 
 class Attempt(NamedTuple):
@@ -46,6 +48,16 @@ def read_nodes(client: Client) -> list[str]:
             " cluster"
         )
     return list(state["nodes"])
+
+
+def select_targets(client: Client, targets: Iterable[Target]) -> list[Target]:
+    """Omit the audit devices that the cluster has, which an import keeps. Skip the others if it cannot try them."""
+    enabled = client.logical.read("sys/audit").data or ()
+    selected = [one for one in targets if one.kind != AUDIT_DEVICE or one.name not in enabled]
+    if (client.logical.read(PATH).data or {}).get("tries_audit_devices"):
+        return selected
+    reason = "the cluster's release cannot try it: run `holdfast audit enable` with this path"
+    return [replace(one, skipped=reason) if one.kind == AUDIT_DEVICE else one for one in selected]
 
 
 def try_targets(client: Client, nodes: Sequence[str], targets: Iterable[Target]) -> list[Attempt]:
@@ -92,7 +104,7 @@ def _try_account(
     attempts = []
     blocked = ""
     for target in targets:
-        path = f"{PATH}/{PLUGIN if target.kind == PLUGIN else 'connection'}"
+        path = f"{PATH}/{_ROUTES.get(target.kind, 'connection')}"
         for node_id in nodes:
             if blocked or ended.is_set():
                 attempts.append(Attempt(target.kind, target.name, node_id, "not_tried", blocked))

@@ -1,15 +1,14 @@
-"""Finds the external systems and the plugins that the mounts of a snapshot depend on."""
+"""Finds the external systems, audit devices and plugins that a snapshot depends on."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from holdfast.client.migration.rules import audit_path
 from holdfast.client.migration.snapshot import registry
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.layout import Mount, Namespace, read_namespaces
@@ -20,11 +19,12 @@ from holdfast.client.migration.snapshot.scope import Step
 from holdfast.client.migration.snapshot.translators.catalog import Catalog, Plugin, external_version, plugin_of
 
 PLUGIN = "plugin"
+AUDIT_DEVICE = "audit device"
 
 
 @dataclass(frozen=True)
 class Target:
-    """An external system or a plugin."""
+    """An external system, an audit device or a plugin."""
 
     kind: str
     name: str
@@ -54,6 +54,7 @@ _SOURCES = {
 }
 _SELF_CONTAINED = ("approle", "cert", "kv", "pki", "ssh", "totp", "transit", "userpass")
 _CATALOG_STEP = "sys/import/plugin/"
+_DEVICE_STEP = "sys/import/audit/device/"
 _USER_IN_URL = re.compile(r"\buser\s*=\s*'?([^\s&']+)|^(?:[\w+]+://)?([^:/@=]+)(?::(?!//).*)?@")
 
 
@@ -75,19 +76,15 @@ def plan_preflight(barrier: Barrier, catalog: Catalog) -> tuple[Report, list[Tar
         if step.path.startswith(_CATALOG_STEP):
             kind, name = step.path.removeprefix(_CATALOG_STEP).split("/")
             entries[Plugin(kind, name, step.data["version"])] = step.data
+        elif step.path.startswith(_DEVICE_STEP):
+            parameters = {name: step.data[name] for name in ("type", "options")}
+            targets[step.path] = Target(AUDIT_DEVICE, f"{step.path.removeprefix(_DEVICE_STEP)}/", parameters)
         elif found := mounts.get(step.path) or mounts.get(step.path[: step.path.rfind("/") + 1]):
             targets[step.path] = _to_target(*found, step)  # a later step completes an earlier one
         return ()
 
     report = run_translators(barrier, collect, now=datetime.now(UTC), plugins=catalog)
     return report, [*targets.values(), *_select_plugins(namespaces, entries)]
-
-
-def find_untried_devices(barrier: Barrier, enabled: Container[str]) -> list[Target]:
-    """Return Vault's audit devices that the cluster lacks. A test entry could end up in Vault's own log."""
-    reason = "the import will test it: to do so now, run `holdfast audit enable` with this path"
-    paths = (audit_path(device.path) for device in read_namespaces(Records.open(barrier))[0].find_mounts("audit"))
-    return [Target("audit device", path, skipped=reason) for path in paths if path not in enabled]
 
 
 def find_imported_plugins(barrier: Barrier, catalog: Catalog) -> list[Target]:

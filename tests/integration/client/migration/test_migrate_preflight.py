@@ -1,9 +1,10 @@
 """`holdfast migrate preflight` with a real Vault, database, directory and plugin."""
 
 import hashlib
+import shutil
 import socket
 import uuid
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -224,6 +225,35 @@ def test_broker_login_is_tried(site: SimpleNamespace, tmp_path: Path) -> None:
             config = {"connection_uri": broker.url, "username": rabbitmq.ADMIN, "password": password}
             data = {"node_id": "node-1", "attempt_id": outcome, "kind": "secret", "name": "rabbitmq", "config": config}
             assert client.logical.write(CONNECTION, data).data["outcome"] == outcome
+
+
+def test_audit_devices_are_opened_but_not_written(
+    site: SimpleNamespace, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("holdfast.installation.has_node", lambda: False)
+    logs = tmp_path / "logs"
+    (logs / "gone").mkdir(parents=True)
+    files = {"own": "{node_id}.log", "shared": "shared.log", "missing": "gone/audit.log"}
+    devices = {name: ("file", {"file_path": str(logs / file)}) for name, file in files.items()}
+    with socket.create_server(("127.0.0.1", 0)) as up, socket.create_server(("127.0.0.1", 0)) as down:
+        for name, server in {"up": up, "down": down}.items():
+            devices[name] = ("socket", {"address": f"127.0.0.1:{server.getsockname()[1]}"})
+        for name, (kind, options) in devices.items():
+            site.vault.write(f"sys/audit/{name}", type=kind, options=options)
+        snapshot = str(site.vault.save_snapshot(tmp_path / "vault.snap"))
+        for name in devices:
+            site.vault.call("DELETE", f"sys/audit/{name}")
+        down.close()
+        shutil.rmtree(logs / "gone")
+        with (logs / "shared.log").open("a") as log:
+            log.write('{"time":')  # Vault is in the middle of an entry
+        before = {file.name: file.read_bytes() for file in logs.iterdir()}
+        skipped = [f"-skip={name}" for name in site.outcomes]
+        ended = site.holdfast.run("-format=json migrate preflight", *skipped, snapshot, stdin=site.keys)
+    assert ended.code == 3, ended
+    failures = Counter(attempt["name"] for attempt in ended.json["attempts"] if attempt["outcome"] != "passed")
+    assert (len(ended.json["attempts"]), failures) == (15, {"missing/": 3, "down/": 3, "shared/": 2})
+    assert {file.name: file.read_bytes() for file in logs.iterdir()} == before
 
 
 def test_cutover_follows_on_the_same_cluster_and_reports_the_plugins(site: SimpleNamespace) -> None:
