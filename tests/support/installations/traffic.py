@@ -10,6 +10,7 @@ from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ss
 from support.vault_snapshots import Api
 
 _REPEATABLE = ("data", "value", "keys", "plaintext", "hmac", "valid", "key_version", "ca_chain", "policies", "meta")
+_AUTH_FIELDS = ("policies", "token_policies", "entity_id", "token_type", "renewable")
 
 
 class Request(NamedTuple):
@@ -66,7 +67,7 @@ def summarize(response: requests.Response) -> dict[str, Any]:
     result["lease"] = _hours(body["lease_duration"]), body["renewable"]
     result["batch"] = [bool(item.get("error")) for item in data.get("batch_results", ())]
     if auth := body.get("auth"):
-        result["auth"] = {name: auth[name] or None for name in ("policies", "entity_id", "token_type", "renewable")}
+        result["auth"] = {name: auth[name] or None for name in _AUTH_FIELDS}
         result["lifetime"] = _hours(auth["lease_duration"])
     if "certificate" in data:
         leaf = x509.load_pem_x509_certificate(data["certificate"].encode())

@@ -97,8 +97,7 @@ def drop_additions(before: Results, after: Results) -> None:
         for name in {"key_version", "ca_chain"} - before[sent].keys():
             result.pop(name, None)
         if sent.path == "auth/token/renew-self" and "auth" in result and "auth" in before[sent]:
-            own = before[sent]["auth"]["policies"] or ()
-            result["auth"]["policies"] = [name for name in result["auth"]["policies"] or () if name in own] or None
+            result["auth"]["policies"] = before[sent]["auth"]["policies"]  # token_policies must still be equal
 
 
 def served(results: Results) -> set[Sent]:
