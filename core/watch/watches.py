@@ -373,6 +373,7 @@ class Watches:
         before, self._applied_to = self._applied_to, revision
         if before >> REVISION_BITS != revision >> REVISION_BITS:
             self._known_from = revision
+            self._publisher.interrupt_all()  # in a copy, a secret can arrive before its mount
         if not self._watches:
             return
         watched = []

@@ -90,3 +90,16 @@ async def test_a_secondary_publishes_each_replicated_write_with_the_primarys_eve
         await secondary.cluster.promote(Mode.PERFORMANCE, force=True)
         with pytest.raises(Interrupted):
             await next_event(watches[1])
+
+
+@virtual
+async def test_a_copy_to_a_secondary_interrupts_its_subscribers() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.enable_kv("kv", "other")
+        await primary.filters.set("B", ["kv"])
+        await secondary.catch_up(primary)
+        request = secondary.request("read", "sys/events/subscribe/kv*", {"json": True}, needs=EVENT_STREAM)
+        async with secondary.watches.subscribe(request, heartbeat_s=1e9) as watch:
+            await primary.filters.set("B", ["other"])  # the mount's records can arrive before its table entry
+            with pytest.raises(Interrupted):
+                await next_event(watch)
