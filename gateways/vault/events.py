@@ -40,7 +40,7 @@ class EventStreams:
     node_id: str
 
     async def serve(self, parsed: VaultRequest, socket: WebSocket, call: Call) -> None:
-        """Send events. Raises the error that rejects or ends the subscription, or Cancelled if the client ends it."""
+        """Send events. Return when the client leaves. Raises the error that rejects or ends the subscription."""
         request = request_of(call, Operation.READ, parsed.path, parsed.data, needs=EVENT_STREAM, lenient=True)
         async with self.watches.subscribe(request, heartbeat_s=PING_S) as watch:
             await socket.accept()
@@ -54,19 +54,15 @@ class EventStreams:
                         await socket.ping()
                     elif isinstance(message, Resynchronize):
                         raise Unavailable(_MISSED)
-            except OSError:
-                raise _disconnected() from None
+            except (Cancelled, OSError):
+                return
             finally:
                 responder.cancel()
 
 
 def _end_after_client(watch: Watch, responder: asyncio.Task[None]) -> None:
     error = None if responder.cancelled() else responder.exception()
-    watch.end(error if isinstance(error, HoldfastError) else _disconnected())
-
-
-def _disconnected() -> Cancelled:
-    return Cancelled("the client has closed the stream")
+    watch.end(error if isinstance(error, HoldfastError) else Cancelled("the client has closed the stream"))
 
 
 async def close_with(socket: WebSocket, error: HoldfastError) -> None:

@@ -188,6 +188,8 @@ class VaultGateway:
             if not socket.is_accepted:
                 raise
             await close_with(socket, error)
+        else:
+            await socket.close()
 
     async def _serve_large(
         self, body: bytes, parse: Callable[[bytes], VaultRequest], head: VaultRequest, call: Call

@@ -94,7 +94,7 @@ class WebSocket:
                     self._protocol.fail(CloseCode.POLICY_VIOLATION, "send no messages, and only a few pings")
                 await self._flush()
 
-    async def close(self, code: int, reason: str) -> None:
+    async def close(self, code: int = CloseCode.NORMAL_CLOSURE, reason: str = "") -> None:
         """Send a close frame, unless one was sent, and end the exchange."""
         if self.is_open:
             self._protocol.send_close(code, reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore"))
