@@ -17,7 +17,7 @@ from support.client_certificates import Authority
 from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
 from support.running import Running, eventually, running_cluster
-from websockets.sync.client import connect
+from support.websocket_client import open_websocket
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LOOPBACK, free_ports
@@ -197,10 +197,9 @@ def test_the_event_stream_passes_through(site: Site, frontend: str) -> None:
     is_plain = frontend in ("haproxy_http", "nginx")
     url = f"{'ws' if is_plain else 'wss'}://{LOOPBACK}:{site.ports[frontend]}/v1/sys/events/subscribe/kv*?json=true"
     context = None if is_plain else ssl.create_default_context(cafile=site.running.cluster.ca_file)
-    headers = {"X-Vault-Token": site.running.token}
-    with connect(url, ssl=context, additional_headers=headers, proxy=None, open_timeout=60) as stream:
+    with open_websocket(url, site.running.token, context) as stream:
         site.write(f"secret/data/{frontend}", data={"a": "b"})
-        assert json.loads(stream.recv(60))["data"]["event"]["metadata"]["path"] == f"secret/data/{frontend}"
+        assert json.loads(stream.receive())["data"]["event"]["metadata"]["path"] == f"secret/data/{frontend}"
 
 
 def test_cidr_bindings_network_rules_and_quotas_apply_to_the_client(site: Site) -> None:
