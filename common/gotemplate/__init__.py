@@ -1,4 +1,4 @@
 """Go's text/template language.
 
-The agent's templates, username templates and LDAP filters all use it. Each adds its own functions and data.
+The agent's templates, username templates, LDAP filters and list filters use it, each with its own functions and data.
 """

@@ -8,8 +8,6 @@ length of all intermediate values are limited in proportion to the template.
 
 from __future__ import annotations
 
-import base64
-import hashlib
 import re
 import uuid
 from collections.abc import Callable, Mapping
@@ -21,8 +19,9 @@ from typing import NoReturn
 from holdfast.common import insecure
 from holdfast.common.gotemplate.functions import Function
 from holdfast.common.gotemplate.lexer import TemplateError
-from holdfast.common.gotemplate.limits import Budget, Expanding
+from holdfast.common.gotemplate.limits import Budget
 from holdfast.common.gotemplate.render import Template
+from holdfast.common.gotemplate.text_functions import TEXT_FUNCTIONS
 from holdfast.common.gotemplate.values import text as to_text
 from holdfast.common.random_text import random_text
 from holdfast.proto.errors import InvalidArgument
@@ -110,40 +109,10 @@ def _random(facts: TemplateData, length: int) -> str:
     return random_text(length, facts.random_bytes)
 
 
-def _base64(value: object) -> str:
-    return base64.b64encode(value if isinstance(value, bytes) else to_text(value).encode()).decode()
-
-
-def _truncate(length: int, value: object) -> str:
-    if int(length) < 0:
-        raise TemplateError("truncate takes a length that is not negative")
-    return to_text(value)[: int(length)]
-
-
-def _truncate_sha256(length: int, value: object) -> str:
-    """Truncate a string that is too long, ending it with 8 hex digits of its hash."""
-    text = to_text(value)
-    if length <= 8:
-        raise TemplateError("truncate_sha256 takes a length greater than 8")
-    return text if len(text) <= length else text[: length - 8] + _sha256(text)[:8]
-
-
-def _sha256(value: object) -> str:
-    return hashlib.sha256(to_text(value).encode()).hexdigest()
-
-
 _FUNCTIONS: Mapping[str, Function] = {
+    **TEXT_FUNCTIONS,
     # Unlike Go's, this `eq` compares a number with a string. Stored templates may rely on that.
     "eq": lambda first, second, *more: to_text(first) in map(to_text, (second, *more)),
-    "truncate": _truncate,
-    "truncate_sha256": _truncate_sha256,
-    "uppercase": lambda text: text.upper(),
-    "lowercase": lambda text: text.lower(),
-    "replace": Expanding(
-        lambda old, new, text: text.replace(old, new), lambda old, new, text: text.count(old) * (len(new) - len(old))
-    ),
-    "sha256": _sha256,
-    "base64": _base64,
     "utf16le": lambda value: to_text(value).encode("utf-16-le"),
 }
 
