@@ -189,6 +189,7 @@ class Core:
         guards.limits.add(*side_effects.limits, token_locks.limit)
         postprocessor = Postprocessor(admission.batch, guards.lease_quotas, side_effects, self._on_acme_order)
         backends = self._plugins.binary
+        effects = admission.contexts.effects
         self._stages = WriteStages(
             admission,
             postprocessor,
@@ -198,7 +199,7 @@ class Core:
             UniqueNames(self._plugins.engines),
             Logins(committer),
             guards.check_disk_space,
-            None if backends is None else BinaryRequests(backends, committer, postprocessor),
+            None if backends is None else BinaryRequests(backends, committer, postprocessor, effects),
         )
 
     def _build_dispatcher(self, forwarder: Forwarder, submitter: Submitter | None, main: MainProcess | None) -> None:

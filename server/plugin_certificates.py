@@ -33,16 +33,16 @@ class VerifyingMethod:
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the method's paths, with the verification in front of each handler."""
-        return [
-            dataclasses.replace(
-                path,
-                operations={
-                    operation: dataclasses.replace(spec, handler=partial(self._handle, spec.handler))
-                    for operation, spec in path.operations.items()
-                },
-            )
-            for path in self._method.paths()
-        ]
+        return [self._with_verification(path) for path in self._method.paths()]
+
+    def _with_verification(self, path: PathSpec) -> PathSpec:
+        # Operations keep sharing a handler: a list filter recognizes by it a read that is a list.
+        handlers = {id(spec.handler): partial(self._handle, spec.handler) for spec in path.operations.values()}
+        operations = {
+            operation: dataclasses.replace(spec, handler=handlers[id(spec.handler)])
+            for operation, spec in path.operations.items()
+        }
+        return dataclasses.replace(path, operations=operations)
 
     async def _handle(self, handler: Any, ctx: HandlerContext, view: StorageView) -> Any:
         return await handler(await self._drop_unverified(ctx, view), view)

@@ -27,6 +27,7 @@ from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind
+from holdfast.core.plugin.context import EntryFilter
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.barrier import Barrier
@@ -129,6 +130,7 @@ class _Page:
         self._start = start
         self._prefix = ctx.scope.path + ctx.data["prefix"]
         self._allowed: dict[tuple[Operation, str], bool] = {}
+        self._filters: dict[tuple[Operation, str], EntryFilter | None] = {}
         self._work = 0
 
     async def fill(self, fallbacks: FallbackReports) -> _Cursor | None:
@@ -195,7 +197,12 @@ class _Page:
         if request not in self._allowed:
             is_locked = (await stored_namespaces(self._txn)).locked(path)
             self._allowed[request] = not is_locked and await self._ctx.allows(*request)
-        return self._allowed[request]
+        if not self._allowed[request] or operation is not Operation.LIST or not item.subject.path:
+            return self._allowed[request]
+        if request not in self._filters:
+            self._filters[request] = await self._ctx.find_list_filter(request[1])
+        shows = self._filters[request]
+        return shows is None or await shows(path.rpartition("/")[2])
 
     async def _visible_error(self, item: Item, path: str) -> str:
         """Return the last error if the caller may read the object, because it can describe the object's settings."""

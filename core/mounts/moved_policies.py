@@ -26,6 +26,7 @@ async def warn_about_denials(ctx: HandlerContext, txn: Transaction, source: str,
     It names only policies that the caller may list.
     """
     may_list = await ctx.allows(Operation.LIST, "/sys/policies/acl/")
+    shows = await ctx.find_list_filter("/sys/policies/acl/")
     names = []
     total = 0
     for scope in (await stored_namespaces(txn)).from_root(ctx.scope):
@@ -35,7 +36,7 @@ async def warn_about_denials(ctx: HandlerContext, txn: Transaction, source: str,
             text = policy_text(name, await txn.unchecked(txn.get(f"{folder}/{name}"))) or ""
             if await ctx.compute(_leaves_denial, text, base, source, target):
                 total += 1
-                if may_list and not base:
+                if may_list and not base and (shows is None or await shows(name)):
                     names.append(name)
     if not total:
         return []
@@ -68,4 +69,4 @@ def _inside(patterns: list[str], mount: str) -> set[str]:
 
 def _restricts(rule: Rule) -> bool:
     has_constraints = rule.allowed is not None or rule.denied or rule.required or rule.min_wrapping_s
-    return bool(Capability.DENY in rule.capabilities or rule.conditions is not None or has_constraints)
+    return bool(Capability.DENY in rule.capabilities or rule.conditions or rule.list_filter or has_constraints)

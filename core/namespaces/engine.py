@@ -180,7 +180,10 @@ async def _may_learn(ctx: HandlerContext, path: str) -> bool:
     """Return whether the caller may read a descendant namespace, or could find it by listing each of its ancestors."""
     ancestors = [path[:end] for end, character in enumerate(path[:-1], 1) if character == "/"]
     for ancestor in ancestors:
-        if not await ctx.allows(Operation.LIST, f"/{ancestor}sys/namespaces/"):
+        listing = f"/{ancestor}sys/namespaces/"
+        shows = await ctx.find_list_filter(listing)
+        child = path.removeprefix(ancestor).partition("/")[0] + "/"
+        if not await ctx.allows(Operation.LIST, listing) or not (shows is None or await shows(child)):
             return await ctx.allows(Operation.READ, path.removesuffix("/"))
     return True
 

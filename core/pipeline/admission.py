@@ -39,6 +39,7 @@ from holdfast.core.pipeline.credentials import CREDENTIAL_ROUTES, locate_credent
 from holdfast.core.pipeline.delegation import CallerDelegate, count_step
 from holdfast.core.pipeline.effect_guard import RoutedRequest, access_request
 from holdfast.core.pipeline.failures import attribute_to_route
+from holdfast.core.pipeline.filtered_lists import with_filter
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.batch_reads import BatchHandler
 from holdfast.core.policy import Policy
@@ -325,6 +326,9 @@ class Admission:
             return admitted
         if outcome.has_sudo:
             admitted = Admitted(target, token, route, _with_sudo(admitted.context))
+        if outcome.list_filters:
+            shows = self.contexts.effects.entry_filter(target, token, outcome.list_filters)
+            admitted = msgspec.structs.replace(admitted, route=with_filter(route, shows), is_filtered=True)
         if call.kind is CallKind.AUTHORIZATION:
             admitted = without_handler(admitted)
         if call.kind in (CallKind.STREAM, CallKind.DELEGATED) or call.approval is not None:
@@ -335,7 +339,7 @@ class Admission:
             node_id = request.forwarded_by or self.node_id
             random = self.runtime.random_bytes
             return await enforce_conditions(admitted, decisions, operation.value, node_id=node_id, random_bytes=random)
-        if call.kind not in _CACHEABLE or route.spec.delegates or not is_shared:
+        if call.kind not in _CACHEABLE or route.spec.delegates or not is_shared or admitted.is_filtered:
             return admitted
         if outcome.effects and not operation.writes:
             return admitted  # the audit entries of cached reads have no effects
@@ -611,6 +615,8 @@ class Admission:
             raise FailedPrecondition(
                 "an engine can call another mount only for read-only operations that need no more than a policy grant"
             )
+        if outcome.list_filters:
+            route = with_filter(route, self.contexts.effects.entry_filter(target, token, outcome.list_filters))
         routed = RoutedRequest(request, target, route, token)
         savepoint = txn.savepoint()
         response = await route.spec.handler(self.context_of(routed), view_of(txn, route))

@@ -17,6 +17,8 @@ from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.committer import Committer, Proposal
 from holdfast.core.pipeline.deadline import Deadline
+from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
+from holdfast.core.pipeline.filtered_lists import filter_response
 from holdfast.core.pipeline.idempotency import CLIENT_BYTES, Recorder, fingerprint
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.request import Response
@@ -37,6 +39,7 @@ class BinaryRequests:
     backends: Backends
     committer: Committer
     postprocessor: Postprocessor
+    effects: EffectGuard
     _tasks: set[asyncio.Task[Response]] = field(default_factory=set)
 
     async def run(self, call: Call, admitted: Admitted) -> Response:
@@ -78,8 +81,12 @@ class BinaryRequests:
         raise Conflict("the request kept conflicting with key rotations: retry the request")
 
     async def _run(self, call: Call, admitted: Admitted, backend: Backend, location: Location) -> Response:
+        context = admitted.context
+        if admitted.is_filtered:  # a page with only hidden entries would look like the end of the list
+            data = {name: value for name, value in context.data.items() if name != "limit"}
+            context = msgspec.structs.replace(context, data=data)
         request = location.client_request(
-            admitted.context,
+            context,
             id=call.request.id,
             unauthenticated=admitted.is_public,
             headers=location.headers(admitted.target.call.request),
@@ -89,6 +96,8 @@ class BinaryRequests:
             response = translation.response_of(
                 reply, location.mount, admitted.context.operation, is_public=admitted.is_public
             )
+            if admitted.is_filtered:
+                response = await self._filter(admitted, response)
             wrap_ttl_s = -(-reply.response.wrapping.number // translation.SECOND)
             return await self._commit(call, admitted, response, wrap_ttl_s)
         except Fatal:
@@ -101,6 +110,17 @@ class BinaryRequests:
                     f"the plugin ran the request, but its result was not stored ({error.reason}): check the result"
                 ) from None
             raise
+
+    async def _filter(self, admitted: Admitted, response: Response) -> Response:
+        """Remove the hidden entries of a list, under the current policies. The admitting transaction has ended."""
+
+        async def apply(call: Call, txn: Transaction) -> Response:
+            target = msgspec.structs.replace(admitted.target, txn=txn)
+            routed = RoutedRequest(call.request, target, admitted.route, admitted.token)
+            shows = await self.effects.find_list_filter(routed, admitted.route.path)
+            return response if shows is None else await filter_response(response, shows)
+
+        return await self.committer.current(admitted.target.call, apply)
 
     async def _commit(self, call: Call, admitted: Admitted, response: Response, wrap_ttl_s: int) -> Response:
         """Store the response's lease, token or wrapping token. wrap_ttl_s: the plugin's own request for wrapping."""

@@ -129,6 +129,8 @@ class Admitted(Redacted, frozen=True):
     token: AuthenticatedToken
     route: Route
     context: HandlerContext
+    is_filtered: bool = False
+    """A policy hides entries of the request's list."""
 
     @property
     def is_public(self) -> bool:

@@ -78,6 +78,7 @@ class Contexts:
             compute=self.compute(routed),
             auth_mounts=auth_mounts,
             allows=partial(self.effects.allows, routed),
+            find_list_filter=partial(self.effects.find_list_filter, routed),
             effects=route.spec.effects,
             check_effect=partial(self.effects.denial, routed),
             elsewhere=subrequest,

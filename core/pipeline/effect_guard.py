@@ -5,7 +5,9 @@ Each such operation (an effect) has one canonical path, whose rules are checked 
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
+import itertools
 from collections.abc import Awaitable, Iterable, Sequence
 from datetime import datetime
 from functools import partial
@@ -19,15 +21,19 @@ from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.call import CallKind, Target
+from holdfast.core.plugin.context import EntryFilter
 from holdfast.core.plugin.effects import Check, EffectRequest
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.effects import describe_denial, matched_by_wildcard
-from holdfast.core.policy.evaluation import Evaluator, Outcome, policy_path
+from holdfast.core.policy.evaluation import Evaluator, FilteredList, Outcome, policy_path
 from holdfast.core.request import Operation, Request
 from holdfast.core.tokens import AuthenticatedToken
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.redacted import Redacted
+
+_ENTRIES_PER_TURN = 25
+"""How many entries of a filtered list are checked in one turn of the event loop."""
 
 
 class RoutedRequest(Redacted, frozen=True):
@@ -117,9 +123,8 @@ class EffectGuard:
 
     async def _allows_in_namespace(self, routed: RoutedRequest, operation: Operation, path: str) -> bool:
         """Apply the policies and the network rules of the mount and the namespace that the path leads to."""
-        target = routed.target
-        place = (await stored_namespaces(target.txn)).locate(target.namespace_path.scope.path, path)
-        target = msgspec.structs.replace(target, namespace_path=place)
+        target = await _move(routed.target, path)
+        place = target.namespace_path
         evaluator = await self.evaluator(target, routed.token)
         found = evaluator.match(place.path, operation)
         if not (await evaluator.evaluate(found, self._bare_access(routed, place.path, operation))).decision.allowed:
@@ -128,6 +133,41 @@ class EffectGuard:
             return True
         objects = () if found is None else self.object_paths(found, found.fields.values())
         return await self.network.allows(target, place.path, objects)
+
+    async def find_list_filter(self, routed: RoutedRequest, path: str) -> EntryFilter | None:
+        """Implement `HandlerContext.find_list_filter`. A list that the policies deny shows nothing."""
+        target = await _move(routed.target, path[1:] if path.startswith("/") else routed.route.mount_path + path)
+        access = self._bare_access(routed, target.namespace_path.path, Operation.LIST)
+        outcome = await self._evaluate(target, routed.token, msgspec.structs.replace(access, is_approved=True))
+        if outcome.is_denied:
+            return _hide
+        return self.entry_filter(target, routed.token, outcome.list_filters) if outcome.list_filters else None
+
+    def entry_filter(self, target: Target, token: AuthenticatedToken, filters: Sequence[FilteredList]) -> EntryFilter:
+        """Return the one check of a filtered list's entries. An entry that needs MFA or an approval is shown."""
+        address = target.call.request.remote_address
+        now = self.runtime.now()
+        checked = itertools.count(1)
+
+        async def passes(filtered: FilteredList, key: str) -> bool:
+            if (access := filtered.access(key)) is None:
+                return False
+            located = await _move(target, access.path)
+            path = policy_path(located.namespace_path.path, access.operation)
+            access = msgspec.structs.replace(access, path=path, address=address, now=now)
+            outcome = await self._evaluate(located, token, access)
+            return bool(outcome.decisions) and not outcome.is_denied
+
+        async def shows(key: str) -> bool:
+            if next(checked) % _ENTRIES_PER_TURN == 0:
+                await asyncio.sleep(0)
+            return all([await passes(filtered, key) for filtered in filters])
+
+        return shows
+
+    async def _evaluate(self, target: Target, token: AuthenticatedToken, access: AccessRequest) -> Outcome:
+        evaluator = await self.evaluator(target, token)
+        return await evaluator.evaluate(evaluator.match(access.path, access.operation), access)
 
     def _bare_access(self, routed: RoutedRequest, path: str, operation: Operation) -> AccessRequest:
         address = routed.request.remote_address
@@ -155,6 +195,16 @@ class EffectGuard:
             return self.router.find(table, path, operation, scope)
         except (NotFound, InvalidArgument, Unimplemented):
             return None
+
+
+async def _move(target: Target, path: str) -> Target:
+    """Return a target with another path, which may lead to a descendant namespace."""
+    place = (await stored_namespaces(target.txn)).locate(target.namespace_path.scope.path, path)
+    return msgspec.structs.replace(target, namespace_path=place)
+
+
+async def _hide(key: str) -> bool:  # noqa: ARG001  (an EntryFilter)
+    return False
 
 
 def _audited_path(route: Route | MatchedPath, path: str) -> str:

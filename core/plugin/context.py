@@ -174,6 +174,14 @@ async def nothing_allowed(operation: Operation, path: str) -> bool:  # noqa: ARG
     return False
 
 
+EntryFilter = Callable[[str], Awaitable[bool]]
+"""Returns whether the caller's policies let a list show an entry. A folder's name ends in "/"."""
+
+
+async def _no_list_filter(path: str) -> EntryFilter | None:  # noqa: ARG001
+    return None
+
+
 class HandlerContext(msgspec.Struct, frozen=True):
     """A handler's context. Its repr shows only the operation.
 
@@ -243,6 +251,9 @@ class HandlerContext(msgspec.Struct, frozen=True):
     """Whether the cluster is in Vault mode. Rights depend on this, and responses on `like_vault`."""
     moved_from: Scope | None = None
     """The namespace that the client named, if `scope` is that of a credential instead. For the core's own engines."""
+    find_list_filter: Callable[[str], Awaitable[EntryFilter | None]] = _no_list_filter
+    """Returns the filter that the caller's policies put on the list of a path, which is written as for `allows`. None
+    if the list is complete. For handlers that reveal names because the caller may list them."""
 
     @property
     def subrequest(self) -> Subrequest:

@@ -122,6 +122,8 @@ class OperationSpec:
     presentation: Presentation = field(default_factory=Presentation)
     read_batch: BatchHandler | None = None
     """Serves the usual cases of this READ for many clients at once (`batch_reads.py`). For built-in engines only."""
+    filters_list: bool = False
+    """This LIST applies `HandlerContext.find_list_filter` itself, because it returns more than keys and `key_info`."""
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,7 @@ import msgspec
 
 from holdfast.core.plugin.fields import Field
 from holdfast.core.policy.conditions import DETAILS, Conditions, UnmetCondition
+from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.patterns import Trie, overlaps, priority
 from holdfast.core.policy.rules import Allowed, Capability, Rule
@@ -130,6 +131,8 @@ class MergedRules:
     conditions: tuple[Conditions, ...] = ()
     event_types: frozenset[str] = frozenset()
     """The globs of the events that `subscribe` grants."""
+    list_filters: tuple[ListFilter, ...] = ()
+    """That of the first rule that has one, as in OpenBao, and that of the ceiling. An entry must pass both."""
 
     @property
     def conditional(self) -> bool:
@@ -426,6 +429,7 @@ def _single_rule(pattern: str, source: Source) -> MergedRules:
         min_wrapping_s=rule.min_wrapping_s,
         max_wrapping_s=rule.max_wrapping_s,
         sources=(source,),
+        list_filters=() if rule.list_filter is None else (rule.list_filter,),
         conditions=() if rule.conditions is None else (rule.conditions,),
         event_types=rule.event_types or frozenset(),
     )
@@ -438,9 +442,13 @@ def _limit(rule: MergedRules, limit: MergedRules) -> MergedRules:
     capabilities = frozenset() if rule.conditional and limit.conditional else rule.capabilities & limit.capabilities
     sources = (*rule.sources, *(source for source in limit.sources if source not in rule.sources))
     constrained = rule if rule.conditional else limit
-    event_types = rule.event_types & limit.event_types
     return replace(
-        constrained, pattern=rule.pattern, capabilities=capabilities, sources=sources, event_types=event_types
+        constrained,
+        pattern=rule.pattern,
+        capabilities=capabilities,
+        sources=sources,
+        event_types=rule.event_types & limit.event_types,
+        list_filters=(*rule.list_filters, *limit.list_filters),
     )
 
 
@@ -466,6 +474,7 @@ def _merge(rules: Sequence[MergedRules]) -> MergedRules:
         min_wrapping_s=_smaller(rule.min_wrapping_s for rule in rules),
         max_wrapping_s=_smaller(rule.max_wrapping_s for rule in rules),
         sources=sources,
+        list_filters=next((rule.list_filters for rule in rules if rule.list_filters), ()),
         conditions=tuple(itertools.chain.from_iterable(rule.conditions for rule in rules)),
         event_types=frozenset[str]().union(*(rule.event_types for rule in rules)),
     )

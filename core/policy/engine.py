@@ -507,6 +507,7 @@ def _rule(granted: MergedRules) -> dict[str, Any]:
         "path": granted.pattern,
         "capabilities": sorted(granted.capabilities),
         "from": [{"policy": source.policy, "line": source.rule.line} for source in granted.sources],
+        **({"list_filters": [one.source for one in granted.list_filters]} if granted.list_filters else {}),
     }
 
 

@@ -7,14 +7,18 @@ report it.
 from __future__ import annotations
 
 import dataclasses
+import inspect
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import NamedTuple
 
 import msgspec
 
+from holdfast.common.gotemplate.lexer import TemplateError
+from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.vault_rights import needs_sudo, vault_rights
-from holdfast.core.plugin import OperationSpec
+from holdfast.core.plugin import OperationSpec, PathSpec
 from holdfast.core.plugin.effects import EffectRequest
 from holdfast.core.plugin.node_actions import Guard
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
@@ -28,8 +32,10 @@ from holdfast.core.policy.effects import (
     restricts_other_spelling,
 )
 from holdfast.core.policy.extensions import Extension
+from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.rules import Capability
 from holdfast.core.request import Operation
+from holdfast.proto.errors import InvalidArgument
 
 NOT_GRANTED = (Reason.NO_RULE, Reason.MISSING)
 """The denials that do not apply to an operation that declares `delegates`."""
@@ -45,6 +51,25 @@ _NEEDS_NO_GRANT = (
     " check the paths of the secrets, such as MOUNT/data/NAME and MOUNT/metadata/NAME"
 )
 _HANDLER_DECIDES = "the deciding rule allows it, but a rule on a route in effects_not_evaluated can still deny it"
+_CANNOT_FILTER = "the rule filters the list, and this request cannot omit the hidden entries"
+
+
+class FilteredList(NamedTuple):
+    """A list filter that applies to a request."""
+
+    list_filter: ListFilter
+    path: str
+    """The list on which a rule has the filter: the request's own, or its canonical route."""
+
+    def access(self, key: str) -> AccessRequest | None:
+        """Return the access that a token needs to see an entry. None if the template fails or names no valid path."""
+        operation = Operation.LIST if key.endswith("/") else Operation.READ
+        try:
+            path = self.list_filter.render(self.path, key).removeprefix("/")
+            split(path, operation)
+        except (TemplateError, InvalidArgument):
+            return None
+        return AccessRequest(policy_path(path, operation), operation)
 
 
 class Outcome(msgspec.Struct, kw_only=True):
@@ -66,16 +91,26 @@ class Outcome(msgspec.Struct, kw_only=True):
     """The result of `matched_by_wildcard`."""
     not_evaluated: tuple[str, ...] = ()
     """From `explain`: the effects that only the handler can check, each with its canonical route."""
+    list_filters: tuple[FilteredList, ...] = ()
+    """The filters that each entry of the response must pass."""
 
     def add(self, decision: Decision, path: str, *, is_resolvable: bool = True) -> None:
         """Include a decision. is_resolvable: the request can supply the MFA or approval that the decision awaits."""
         self.decisions.append(decision)
+        self.add_filters(decision, path)
         if decision.allowed or self.is_denied:
             return
         self.is_denied = not (is_resolvable and decision.reason in RESOLVABLE)
         if self.is_denied or self.decision.allowed:
             self.decision = decision
             self.path = path
+
+    def add_filters(self, decision: Decision, path: str) -> None:
+        """Include the filters of a decision on a list. A filter that matches several routes applies to the first."""
+        if decision.deciding is not None and decision.deciding.list_filters and path.endswith("/"):
+            known = [filtered.list_filter for filtered in self.list_filters]
+            added = (one for one in decision.deciding.list_filters if not any(one is other for other in known))
+            self.list_filters += tuple(FilteredList(one, path) for one in added)
 
     @property
     def has_sudo(self) -> bool:
@@ -111,6 +146,12 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
         outcome.add(own, query.path)
         if found is None or spec is None or outcome.is_denied:
             return outcome
+        if spec.action is not None and outcome.list_filters:
+            outcome.add(_deny_unfiltered(own), query.path)
+            return outcome
+        if access.operation is Operation.READ and is_listed_by_read(found.spec):
+            listing = AccessRequest(policy_path(query.path, Operation.LIST), Operation.LIST)
+            outcome.add_filters(await self.decide(listing), listing.path)
         if spec.action is not None and spec.action.alias_of:
             await self._check_alias(outcome, msgspec.structs.replace(access, path=spec.action.alias_of))
         if found.spec.caseless:
@@ -211,6 +252,8 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
             outcome.effects.append(effect)
             if (decision := await self.decide_effect(found, access, effect, own)) is None:
                 continue
+            if effect.by_wildcard and effect.operation is Operation.LIST and access.operation is not Operation.LIST:
+                decision = _deny_unfiltered(decision)
             if not decision.allowed:
                 decision = dataclasses.replace(decision, detail=describe_denial(effect, decision.detail))
             is_resolvable = effect.operation is access.operation  # approvals are configured per operation
@@ -231,6 +274,21 @@ class Evaluator(msgspec.Struct, frozen=True, kw_only=True):
 def policy_path(path: str, operation: Operation) -> str:
     """Return the path that rules are matched with. As in Vault, that of a list ends in "/"."""
     return path.removesuffix("/") + "/" if operation is Operation.LIST else path
+
+
+def _deny_unfiltered(decision: Decision) -> Decision:
+    """Return a decision on a list, for a request that would reveal all of its entries."""
+    if decision.deciding is None or not decision.deciding.list_filters:
+        return decision
+    return dataclasses.replace(decision, reason=Reason.DENIED, detail=_CANNOT_FILTER)
+
+
+def is_listed_by_read(path: PathSpec) -> bool:
+    """Return whether a route serves a read with the handler of its list. A binary plugin has one for everything."""
+    listing = path.operations.get(Operation.LIST)
+    if listing is None or (read := path.operations.get(Operation.READ)) is None:
+        return False
+    return not read.free_form and inspect.unwrap(listing.handler) == read.handler
 
 
 def _canonical_path(found: MatchedPath | Route, effect: EffectRequest) -> str:

@@ -16,6 +16,7 @@ from holdfast.common.hcl import Body, HclError, Item, Lines, Value, parse, rejec
 from holdfast.core.plugin import Duration
 from holdfast.core.policy import conditions, templates
 from holdfast.core.policy.conditions import Conditions
+from holdfast.core.policy.list_filter import LIST_FILTER_KEY, ListFilter, read_list_filter
 from holdfast.core.policy.templates import Template
 from holdfast.core.request import PATH_BYTES_MAX
 from holdfast.proto.errors import InvalidArgument
@@ -54,7 +55,7 @@ class Rule:
     conditions: the network, time, MFA and approval conditions, or None.
     ignored: the keys and capabilities in the rule that Vault knows and that have no effect here.
     event_types: the globs of `subscribe_event_types`, or None if the rule lacks that key.
-    needs_level_3: release 0.3.0 cannot parse the rule.
+    needs_level_3, needs_level_5: release 0.3.0, or 0.5.0, cannot parse the rule.
     """
 
     pattern: str = field(repr=False)
@@ -69,6 +70,8 @@ class Rule:
     conditions: Conditions | None = None
     ignored: frozenset[str] = frozenset()
     needs_level_3: bool = False
+    needs_level_5: bool = False
+    list_filter: ListFilter | None = None
     event_types: frozenset[str] | None = None
 
     @property
@@ -137,6 +140,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         template=template,
         capabilities=capabilities,
         conditions=conditions.read(fields, capabilities - {Capability.SUBSCRIBE}),
+        list_filter=read_list_filter(fields.get(LIST_FILTER_KEY), pattern, is_listable=Capability.LIST in capabilities),
         allowed=_parameters(fields["allowed_parameters"]) if "allowed_parameters" in fields else None,
         denied=_parameters(fields["denied_parameters"]) if "denied_parameters" in fields else {},
         required=frozenset(
@@ -148,6 +152,7 @@ def _rule(pattern: str, at: int, body: Body, lines: Lines) -> Rule:
         line=lines.line_and_column(at)[0],
         ignored=_IGNORED_KEYS.intersection(fields)
         | _IGNORED_CAPABILITIES.intersection(map(_text, _list(fields.get("capabilities"), "capabilities"))),
+        needs_level_5=LIST_FILTER_KEY in fields,
         needs_level_3=("policy" in fields) == ("capabilities" in fields)
         or (template is not None and templates.UNKNOWN in template.parts),
     )
@@ -172,6 +177,7 @@ _RULE_KEYS = frozenset(
         "min_wrapping_ttl",
         "max_wrapping_ttl",
         "subscribe_event_types",
+        LIST_FILTER_KEY,
         *_IGNORED_KEYS,
         *conditions.MEMBERS,
     )

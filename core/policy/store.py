@@ -21,6 +21,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.forms import POLICY_NAME_BYTES_MAX, names_policy
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, Filled, MergedRules, Reason
+from holdfast.core.policy.list_filter import LIST_FILTER_KEY
 from holdfast.core.policy.names import DEFAULT_POLICY, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.core.policy.templates import Subject
@@ -240,6 +241,8 @@ async def check_parsable_by_all_nodes(view: StorageView, rules: Sequence[Rule]) 
     if line := next((rule.line for rule in rules if rule.needs_level_3), 0):
         what = f'a rule with an unknown template, or with both or neither of "policy" and "capabilities" (line {line})'
         (await view.feature_level()).require(FeatureLevel.V0_4, what)
+    if line := next((rule.line for rule in rules if rule.needs_level_5), 0):
+        (await view.feature_level()).require(FeatureLevel.V0_6, f"a rule with {LIST_FILTER_KEY} (line {line})")
 
 
 def encode_policy(text: str) -> bytes:

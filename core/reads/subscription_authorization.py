@@ -13,6 +13,7 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Target
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.policy.acl import AccessRequest, Acl
+from holdfast.core.policy.evaluation import FilteredList
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.request import Operation
@@ -75,11 +76,24 @@ class EventGuard:
             return False
         if not any(matches_glob(event.type, glob) for glob in rule.event_types):
             return False
+        if rule.list_filters and (entry := _find_list_entry(event)):
+            folder, slash, key = entry.rpartition("/")
+            filters = [FilteredList(one, folder + slash) for one in rule.list_filters]
+            if not await effects.entry_filter(target, self.token, filters)(key):
+                return False
         if not await self.admission.network.has_rules(target.txn, namespaces, scope):
             return True
         found = evaluator.match(event.path, Operation.READ)
         objects = () if found is None else effects.object_paths(found, found.fields.values())
         return await self.admission.network.allows(target, event.path, objects)
+
+
+def _find_list_entry(event: Event) -> str:
+    """Return the path of an event's secret in the list of its folder, or "" for an event of the mount."""
+    if event.mount_version == "1":
+        return event.path
+    name = event.path.removeprefix(event.mount_path).partition("/")[2]
+    return name and f"{event.mount_path}metadata/{name}"
 
 
 def _list_subscribed(acl: Acl) -> list[str]:

@@ -106,6 +106,7 @@ class WatchAuthorizer:
             path=route.fields["path"],
             inputs=inputs,
             context=self._bind_context(admitted) if call.request.operation is Operation.LIST else None,
+            is_filtered=admitted.is_filtered,
             approval=call.approval,
             subscription=subscription,
         )

@@ -76,6 +76,8 @@ class Access(Redacted, frozen=True, kw_only=True):
     inputs: Inputs
     context: Callable[[], HandlerContext] | None
     """For a folder, returns the watch request's context, to check names against the current state."""
+    is_filtered: bool = False
+    """A policy hides entries of the folder's list."""
     approval: Any = None
     """The MFA proof that the request obtained, if any."""
     subscription: Subscription | None = None

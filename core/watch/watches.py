@@ -444,7 +444,8 @@ class Watches:
         below: list[tuple[Callable[[], HandlerContext], str]] = []
         for access in watch.accesses:
             folder = f"{access.path}/" if access.path else ""
-            if access.context is not None and path.startswith(folder) and "/" in path[len(folder) :]:
+            may_be_hidden = access.is_filtered or "/" in path[len(folder) :]
+            if access.context is not None and path.startswith(folder) and may_be_hidden:
                 below.append((access.context, path[len(folder) :]))
             elif path == access.path or (access.folder and path.startswith(folder)):
                 return message

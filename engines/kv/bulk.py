@@ -16,6 +16,7 @@ from holdfast.common import json_worker
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.table import Kind, Mount, MountTable
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Operation, StorageView
+from holdfast.core.plugin.context import EntryFilter
 from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.contents import Content, Form
@@ -197,7 +198,7 @@ def attribute_parameters(attributes: Attributes) -> dict[str, Any]:
 
 
 def walk_as_caller(
-    delegate: Delegate, mount: KvMount, view: StorageView, folder: str, after: str
+    ctx: HandlerContext, delegate: Delegate, mount: KvMount, view: StorageView, folder: str, after: str
 ) -> AsyncGenerator[str, None]:
     """Walk a folder of `view` like `walk_folder`, entering the subfolders that the caller may list in `mount`."""
 
@@ -210,7 +211,10 @@ def walk_as_caller(
                 return False
         return True
 
-    return walk_folder(view, folder, after, may_list)
+    def find_filter(subfolder: str) -> Awaitable[EntryFilter | None]:
+        return ctx.find_list_filter("/" + mount.route("metadata", folder + subfolder))
+
+    return walk_folder(view, folder, after, may_list, find_filter)
 
 
 def unlistable_folder() -> PermissionDenied:

@@ -382,6 +382,7 @@ _PATHS: tuple[PathSpec, ...] = (
                 with_recovery_info(SearchingLister(DetailedLister("data/", effects.LIST), readable_custom_metadata)),
                 "List the keys under a path, or search below it.",
                 {**DETAILED_PAGE, **SEARCH, **EXCLUDE_DELETED},
+                filters_list=True,
             ),
             Operation.DELETE: OperationSpec(
                 with_recovery_info(delete_secret), "Delete a secret with all its versions.", DELETION

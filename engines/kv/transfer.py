@@ -160,7 +160,8 @@ class _Transfer:
         await authorize(self._delegate, Operation.LIST, self._source, "metadata", source)
 
         async def positions() -> AsyncGenerator[Cursor, None]:
-            async for name in walk_as_caller(self._delegate, self._source, self._source.view, source, start.name):
+            mount = self._source
+            async for name in walk_as_caller(self._ctx, self._delegate, mount, mount.view, source, start.name):
                 yield Cursor(0, name)
 
         async def process(position: Cursor) -> Result | None:

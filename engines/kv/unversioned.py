@@ -162,6 +162,7 @@ _PATHS: tuple[PathSpec, ...] = (
                 SearchingLister(Lister("", _LIST)),
                 "List the keys under a path, or search below it.",
                 {**PAGE, **SEARCH},
+                filters_list=True,
             ),
         },
         "An unversioned secret.",

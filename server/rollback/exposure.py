@@ -29,7 +29,7 @@ async def deny_vault_routes(namespace: Area, areas: Sequence[Area]) -> None:
     """
     run, policies = namespace.run, await read_policies(namespace)
     changed = [rules for name, (text, rules) in policies.items() if not is_as_imported(namespace, name, text)]
-    conditional = [rule.pattern for rules in changed for rule in rules if rule.conditions is not None]
+    conditional = [rule.pattern for rules in changed for rule in rules if rule.conditions or rule.list_filter]
     patterns = [*run.denied, *(namespace.path + pattern for pattern in conditional)]
     if not patterns:
         return

@@ -68,7 +68,7 @@ async def carry_policies(namespace: Area) -> None:
     kept = {} if denied else await _find_kept(namespace, policies)  # Vault's text could grant a denied path
     in_vault = [*foreign.values(), *kept.values()]
     groups = [*(rules for _, rules in policies.values()), *(_read_foreign(text) or () for text in in_vault)]
-    distinct = {(rule.pattern, rule.capabilities): rule for rules in groups for rule in rules}
+    distinct = {(rule.pattern, rule.capabilities, rule.list_filter): rule for rules in groups for rule in rules}
     restrictions = _Restrictions(
         PatternIndex((pattern, pattern) for pattern in denied),
         PatternIndex((rule.pattern, rule) for rule in distinct.values()),
@@ -134,7 +134,7 @@ async def _carry_policy(
             await namespace.delete(path)
         return
     text, rules = policy
-    restricted = restrict(rules, restrictions.denied)
+    restricted = restrict(withhold_filtered_lists(rules, restrictions.everyone), restrictions.denied)
     if not is_as_imported(namespace, name, text):
         _report_limits(namespace, name, text, rules)
         earlier = _read_foreign(current["policy"]) if current and namespace.was_imported(path) else None
@@ -143,8 +143,9 @@ async def _carry_policy(
         restricted = list(rules)  # Vault did not enforce its conditions before the cutover either
     if restricted != list(rules):
         text = _rewrite(policy, restricted)
+        _report_filters(namespace, name, rules, restricted)
         changed = [old for old, new in zip(rules, restricted, strict=False) if old != new and old.template]
-        if patterns := [rule.pattern for rule in changed if rule.conditions is None]:
+        if patterns := [rule.pattern for rule in changed if rule.conditions is None and rule.list_filter is None]:
             reason = f"a template can resolve to a denied path, so {', '.join(patterns)} is denied for every entity"
             namespace.add(Severity.WITHHELD, "policy", name, reason)
     if current is not None and current["policy"].strip() == text.strip():
@@ -172,7 +173,7 @@ def _find_new_bypasses(
 ) -> tuple[set[str], set[str]]:
     """Like `find_bypasses`, without those that were open before the cutover. earlier: the policy's rules in Vault."""
     known = {_render_rule(rule) for rule in earlier}
-    added = [rule for rule in rules if rule.conditions is not None or _render_rule(rule) not in known]
+    added = [rule for rule in rules if rule.conditions or rule.list_filter or _render_rule(rule) not in known]
     closed, remaining = find_bypasses(rules, restrictions.everyone, restrictions.alternatives)
     new = {rule.pattern for rule in earlier if rule.capabilities == _DENY}  # an interrupted run may have added these
     new.update(*find_bypasses(added, restrictions.everyone, restrictions.alternatives))
@@ -225,6 +226,40 @@ def _report_limits(namespace: Area, name: str, text: str, rules: Sequence[Rule])
             "its paths contain IDs. An entity, alias or group that Vault did not have gets other paths with its new ID"
         )
         namespace.add(Severity.NOTE, "policy", name, reason)
+
+
+def _report_filters(namespace: Area, name: str, rules: Sequence[Rule], restricted: Sequence[Rule]) -> None:
+    for rule, written in zip(rules, restricted, strict=False):
+        if rule.list_filter is not None:
+            result = "is denied" if written.capabilities == _DENY else 'no longer grants "list"'
+            namespace.add(Severity.WITHHELD, "policy", name, f"Vault cannot filter lists, so {rule.pattern} {result}")
+
+
+def withhold_filtered_lists(rules: Sequence[Rule], everyone: PatternIndex[Rule]) -> list[Rule]:
+    """Return rules without list filters that allow none of the filtered lists. everyone: the rules of all policies.
+
+    A filter also applies to the other rules for its pattern. If one of them grants "list", only a denial overrides it.
+    """
+
+    def withhold(rule: Rule) -> Rule:
+        listing = (other for other in everyone.find(rule.pattern) if Capability.LIST in other.capabilities)
+        unfiltered = (other for other in listing if other.list_filter is None)
+        if any(_may_merge(rule, other) for other in unfiltered):
+            return _denying(rule)
+        capabilities = rule.capabilities - {Capability.LIST}
+        return replace(rule, capabilities=capabilities, ignored=rule.ignored - {"scan"}, list_filter=None)
+
+    return [rule if rule.list_filter is None else withhold(rule) for rule in rules]
+
+
+def _may_merge(rule: Rule, other: Rule) -> bool:
+    """Return whether two overlapping rules have the same pattern, or can have it once their templates are resolved."""
+    if rule.template is None and other.template is None:
+        return rule.pattern == other.pattern
+    return rule.pattern.endswith("*") == other.pattern.endswith("*") and any(
+        one.template is not None and two.pattern.count("/") >= one.pattern.count("/")
+        for one, two in ((rule, other), (other, rule))
+    )
 
 
 def _relative(denied: Iterable[str], namespace: str) -> list[str]:

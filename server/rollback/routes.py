@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from holdfast.core.leases import effects as leases
 from holdfast.core.plugin.effects import Check, Effect, RouteEffect, Via
+from holdfast.core.policy.evaluation import is_listed_by_read
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.mounts import is_versioned
@@ -38,6 +39,8 @@ class Alternative:
     capability: Capability
     via: Via
     is_built_in: bool
+    is_read_of_list: bool = False
+    """Both routes have one path, on which a read returns the list. Only a list filter connects them."""
 
     def paths_for(self, pattern: str) -> tuple[str, str]:
         """Return the patterns of both routes, for the objects that a pattern of the canonical route names."""
@@ -59,9 +62,11 @@ async def list_alternatives(namespace: Area) -> PatternIndex[Alternative]:
     """Return the alternative routes of a namespace that Vault may have too, by their canonical route."""
     snapshot, found = namespace.run.snapshot, list[tuple[str, RouteEffect, bool]]()
     mounts = (await snapshot.mounts(namespace.scope)).mounts
+    read_lists: list[str] = []
     for path, specs in (await snapshot.paths(namespace.scope)).items():
         if path in mounts and mounts[path].type == "kv":
             continue  # Vault has none of the alternative routes that KV declares
+        read_lists += [(path + spec.pattern).removesuffix("/") for spec in specs if is_listed_by_read(spec)]
         links = (link for spec in specs for operation in spec.operations.values() for link in operation.effects)
         found += [(path, link, path not in mounts) for link in links]
     versioned = {path: _TRAILING_SLASH for path, mount in mounts.items() if is_versioned(mount)}
@@ -78,6 +83,10 @@ async def list_alternatives(namespace: Area) -> PatternIndex[Alternative]:
         for path, link, is_built_in in found
         if (link.via.in_handler or link.via.route != link.effect.route)
         and (link.via.check is Check.NOT_EXCLUDED or (is_built_in and link.via.check is not Check.WILDCARD))
+    ]
+    alternatives += [
+        Alternative(path, path, Capability.LIST, Via(f"read /{path}"), is_built_in=True, is_read_of_list=True)
+        for path in read_lists
     ]
     return PatternIndex((to_pattern(item.canonical, {}), item) for item in alternatives)
 
@@ -117,9 +126,22 @@ def _restricted_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> I
     is_limited = any(limits) or rule.allowed is not None or rule.conditions is not None
     for alternative in alternatives.find(rule.pattern):
         is_omitted = alternative.via.check is Check.NOT_EXCLUDED and alternative.capability not in rule.capabilities
-        if is_limited or is_omitted:
+        if (is_limited or is_omitted) and not alternative.is_read_of_list:
             canonical, path = alternative.paths_for(rule.pattern)
             if overlap(rule.pattern, canonical) and not includes(rule.pattern, path):
+                yield alternative, canonical, path
+    if rule.list_filter is not None:
+        yield from _unfiltered_routes(rule, alternatives)
+
+
+def _unfiltered_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
+    """Yield the routes that return a filtered list, except those that the rule stops granting when it loses "list"."""
+    folder = rule.pattern.removesuffix("/*").removesuffix("/")  # a canonical route has no final slash
+    for pattern in {rule.pattern, folder}:
+        for alternative in alternatives.find(pattern):
+            canonical, path = alternative.paths_for(pattern)
+            is_read = alternative.via.route.startswith("read ")
+            if alternative.capability is Capability.LIST and (is_read or not includes(rule.pattern, path)):
                 yield alternative, canonical, path
 
 

@@ -29,7 +29,27 @@ def _cache(name: str) -> tuple[str, ...]:
 _KINDS_OF_WRITE = "test_create_and_update_do_not_share_cached_decision"
 _MODEL = ("tests/property/core/test_core_permissions_model.py::test_authorization_matches_reference_model",)
 
+_FILTERS = "tests/unit/core/policy/test_core_list_filters.py"
+_FILTERED_LISTS = "tests/property/gateways/test_filtered_lists.py"
+
 MUTANTS = (
+    Mutant(
+        "permissions_list_filter_is_shared_through_the_decision_cache",
+        "a caller sees the entries that an earlier caller was allowed to see",
+        Edit(
+            "core/pipeline/admission.py",
+            "Admission.route",
+            "call.kind not in _CACHEABLE or route.spec.delegates or not is_shared or admitted.is_filtered",
+            "call.kind not in _CACHEABLE or route.spec.delegates or not is_shared",
+        ),
+        (f"{_FILTERS}::test_each_request_checks_the_entries_for_its_own_address",),
+    ),
+    Mutant(
+        "permissions_list_filter_is_skipped_by_folder_walks",
+        "a search, or its cursor, names hidden secrets",
+        Edit("engines/kv/listing/folder_walk.py", "walk_folder", "await find_filter(subfolder)", "None"),
+        (f"{_FILTERED_LISTS}::test_search_and_its_cursors",),
+    ),
     Mutant(
         "permissions_a_folder_stands_for_a_name_with_a_rule_of_its_own",
         "who may not read one secret of a folder reads it after another one",

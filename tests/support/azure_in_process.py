@@ -36,7 +36,13 @@ class Azure:
             sent.append(event)
 
         headers = [(b"host", b"kv.example.com"), (b"authorization", f"Bearer {token or self.node.token}".encode())]
-        scope = {"method": method, "raw_path": path.encode(), "query_string": b"api-version=7.6", "headers": headers}
+        raw_path, _, query = path.encode().partition(b"?")
+        scope = {
+            "method": method,
+            "raw_path": raw_path,
+            "query_string": query or b"api-version=7.6",
+            "headers": headers,
+        }
         gateway = AzureGateway(
             Interceptor(meter=Meter(), runtime=self.node.runtime), handle, self.node.core.authenticate, AzureConfig()
         )

@@ -51,6 +51,7 @@ gateways:
   ui: ui/test_secrets.py
   vault: integration/gateways/vault/test_vault_hvac.py
 access control:
+  filtered lists: integration/core/test_filtered_lists.py
   policies and tokens: integration/core/test_policies_and_tokens.py
   identity: integration/core/test_identity_cluster.py
   MFA: integration/core/test_mfa_agent_oidc_control_groups.py::test_single_phase_mfa_login

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
+from support.node.kv import list_rule, rule
 from support.running import eventually
 
 AWKWARD = (
@@ -371,6 +372,20 @@ def test_custom_metadata_edit_preserves_concurrent_change(ui: Ui, api: Api) -> N
     ui.click("Save settings")
     ui.expect_text("Saved the settings")
     assert api.read("apps/metadata/tagged")["custom_metadata"] == {"owner": "b", "tier": "2", "region": "eu"}
+
+
+@pytest.mark.exhaustive
+def test_filtered_list_hides_names_in_folders_and_search(ui: Ui, api: Api) -> None:
+    for name in ("ledger-own", "ledger-other"):
+        put(api, f"filtered/{name}", key="value")
+    policy = list_rule("apps/metadata/*") + rule("apps/metadata/filtered/ledger-own", '"read"')
+    page = ui.open("/secrets/apps/filtered/", token=api.create_token("filtered", policy))
+    expect(page.get_by_role("link", name="ledger-own").first).to_be_visible()
+    expect(page.get_by_text("ledger-other")).to_have_count(0)
+    page.get_by_role("button", name="Search secrets and pages").click()
+    page.get_by_role("combobox", name="Secret, mount or page").fill("ledger")
+    expect(page.get_by_role("option").filter(has_text="ledger-")).to_contain_text(["ledger-own"])
+    expect(page.get_by_text("ledger-other")).to_have_count(0)
 
 
 @pytest.mark.exhaustive

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 
 import msgspec
 
@@ -20,6 +21,7 @@ def with_paging(path: PathSpec) -> PathSpec:
 
 
 def _paged(handler: Handler) -> Handler:
+    @functools.wraps(handler)
     async def list_page(ctx: HandlerContext, view: StorageView) -> Response:
         after, limit = ctx.data["after"], ctx.data["limit"]
         declared = {name: value for name, value in ctx.data.items() if name not in PAGING}

@@ -37,7 +37,7 @@ class DetailedLister(Lister):
             return await self._detailed(ctx, view)
         if not ctx.data["exclude_deleted"]:
             return await super().__call__(ctx, view)
-        page = await select_page(ctx, partial(self._visible, ctx, view), presorted=True)
+        page = await select_page(ctx, partial(self._visible, ctx, view, self.name_filter(ctx)), presorted=True)
         return Response(data={"keys": page.keys} | ({"more": page.more} if ctx.data["more"] else {}))
 
     async def names(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
@@ -90,7 +90,7 @@ class DetailedLister(Lister):
             async for name in candidates:
                 if len(names) == limit:
                     return names, names[-1]
-                if examined >= SCANNED_MAX and (cursor := _cursor_between(previous, name, names)):
+                if examined >= SCANNED_MAX and (cursor := await _cursor_between(previous, name, names, name_filter)):
                     return names, cursor
                 if await _is_listed(ctx, view, name_filter, name):
                     names.append(name)
@@ -105,16 +105,19 @@ class DetailedLister(Lister):
                 yield name
 
 
-def _cursor_between(previous: str, following: str, listed: list[str]) -> str:
+async def _cursor_between(previous: str, following: str, listed: list[str], name_filter: NameFilter) -> str:
     """Return a list cursor that lies between the names `previous` and `following`, or "" if none is safe to return.
 
-    A cursor is safe if it is a name that the caller may know: one that this page returns (`listed`), or one directly
-    below the request's folder, which the caller may list.
+    A cursor is safe if it is a name that the caller may know: one that this page returns (`listed`), or one that the
+    list of the request's folder shows.
     """
-    if listed[-1:] == [previous] or "/" not in previous.removesuffix("/"):
+    if listed[-1:] == [previous]:
         return previous
+    if "/" not in previous.removesuffix("/"):
+        return previous if await name_filter.reveals(previous) else ""
     folder, separator, _ = following.partition("/")
-    return folder if separator and folder != previous.partition("/")[0] else ""
+    is_new_folder = bool(separator) and folder != previous.partition("/")[0]
+    return folder if is_new_folder and await name_filter.reveals(f"{folder}/") else ""
 
 
 async def _is_listed(ctx: HandlerContext, view: StorageView, name_filter: NameFilter, name: str) -> bool:

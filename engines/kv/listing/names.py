@@ -5,8 +5,10 @@ from __future__ import annotations
 import enum
 from collections.abc import AsyncGenerator
 from functools import partial
+from typing import NamedTuple
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.context import EntryFilter
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.names import scan, scan_sorted, select_names, select_page
 from holdfast.core.plugin.walking import scan_tree
@@ -25,6 +27,23 @@ class _Folder(enum.IntEnum):
     LISTABLE = enum.auto()
 
 
+class _Listing(NamedTuple):
+    """What the lists of a folder and of its ancestors reveal."""
+
+    access: _Folder
+    """The least among the folder and its ancestors."""
+    filters: tuple[tuple[str, EntryFilter], ...]
+    """The policies' list filters that a name in the folder must pass, each with the folder whose list it filters.
+
+    They are the folder's own and, unless those of its ancestors show the folder, theirs."""
+
+    async def shows(self, name: str) -> bool:
+        for folder, shows in self.filters:
+            if not await shows(name.removeprefix(folder)):
+                return False
+        return True
+
+
 class NameFilter:
     """Decides which names a recursive list may reveal to a caller that is allowed to list the request's folder.
 
@@ -37,15 +56,25 @@ class NameFilter:
         self._ctx = ctx
         self._reads = reads
         self._lists = lists
-        self._folders: dict[str, _Folder] = {}
+        self._folders: dict[str, _Listing] = {}
 
     async def reveals(self, name: str) -> bool:
         """Return whether the caller could find the name by listing each folder."""
-        return await self._folder(_parent(name)) is _Folder.LISTABLE
+        listing = await self._listing(_parent(name))
+        return listing.access is _Folder.LISTABLE and await listing.shows(name)
 
     async def is_restricted(self, name: str) -> bool:
-        """Return whether a rule denies listing one of the folders that lead to the name."""
-        return await self._folder(_parent(name)) is _Folder.RESTRICTED
+        """Return whether a rule denies listing one of the folders that lead to the name, or a list filter hides it."""
+        listing = await self._listing(_parent(name))
+        return listing.access is _Folder.RESTRICTED or not await listing.shows(name)
+
+    async def has_list_filter(self) -> bool:
+        """Return whether a policy filters the list of the request's folder."""
+        return bool((await self._listing("")).filters)
+
+    async def find_list_filter(self, folder: str) -> EntryFilter | None:
+        """Return the filter that a policy puts on the list of a folder, if any."""
+        return await self._ctx.find_list_filter(self._lists.path({"path": self.path(folder)}))
 
     async def may_use(self, name: str) -> bool:
         """Return whether the caller may read the secret or, for a folder, list it."""
@@ -57,23 +86,35 @@ class NameFilter:
         """Return a name's path relative to the mount."""
         return f"{self._ctx.fields['path'].removesuffix('/')}/{name}".removeprefix("/")
 
-    async def _folder(self, name: str) -> _Folder:
-        """Return the least access among a folder and its ancestors."""
-        access, end = _Folder.LISTABLE, 0
-        while end < len(name) and access is not _Folder.RESTRICTED:
+    async def _listing(self, name: str) -> _Listing:
+        """Return what is revealed in a folder, after checking each folder that leads to it."""
+        if (listing := self._folders.get(name)) is not None:
+            return listing
+        if (listing := self._folders.get("")) is None:
+            listing = self._folders[""] = _Listing(_Folder.LISTABLE, await self._own_filter(""))
+        end = 0
+        while end < len(name) and listing.access is not _Folder.RESTRICTED:
             end = name.index("/", end) + 1
-            access = min(access, self._folders.get(name[:end]) or await self._check_folder(name[:end]))
-        return access
+            listing = self._folders.get(name[:end]) or await self._check_folder(name[:end], listing)
+        return listing
 
-    async def _check_folder(self, name: str) -> _Folder:
+    async def _check_folder(self, name: str, parent: _Listing) -> _Listing:
         if not await self._ctx.permits(self._lists, {"path": self.path(name)}):
-            access = _Folder.RESTRICTED
+            listing = _Listing(_Folder.RESTRICTED, ())
+        elif not await self.may_use(name):
+            listing = _Listing(_Folder.UNLISTABLE, parent.filters)
+        elif await parent.shows(name):
+            listing = _Listing(parent.access, await self._own_filter(name))
         else:
-            access = _Folder.LISTABLE if await self.may_use(name) else _Folder.UNLISTABLE
+            listing = _Listing(_Folder.UNLISTABLE, parent.filters + await self._own_filter(name))
         if len(self._folders) >= _CACHED_FOLDERS_MAX:
             self._folders.clear()
-        self._folders[name] = access
-        return access
+        self._folders[name] = listing
+        return listing
+
+    async def _own_filter(self, folder: str) -> tuple[tuple[str, EntryFilter], ...]:
+        shows = await self.find_list_filter(folder)
+        return () if shows is None else ((folder, shows),)
 
 
 def _parent(name: str) -> str:
@@ -100,8 +141,9 @@ class Lister:
     async def __call__(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Return one page of names. Raise NotFound if an unfiltered list is empty."""
         filtered = ctx.data["filtered"]
-        if filtered or ctx.data["recursive"]:
-            page = await select_page(ctx, partial(self._visible, ctx, view), presorted=True)
+        name_filter = self.name_filter(ctx)
+        if filtered or ctx.data["recursive"] or await name_filter.has_list_filter():
+            page = await select_page(ctx, partial(self._visible, ctx, view, name_filter), presorted=True)
         else:
             page = await select_names(ctx, view, _storage_folder(ctx))
         if not (page.keys or ctx.data["after"] or filtered):
@@ -120,8 +162,9 @@ class Lister:
         """Return the filter for one request."""
         return NameFilter(ctx, self._reads, self._lists)
 
-    async def _visible(self, ctx: HandlerContext, view: StorageView, after: str) -> AsyncGenerator[str, None]:
-        names = self.name_filter(ctx)
+    async def _visible(
+        self, ctx: HandlerContext, view: StorageView, names: NameFilter, after: str
+    ) -> AsyncGenerator[str, None]:
         async for name in self.names(ctx, view, after):
             if await names.reveals(name) and (not ctx.data["filtered"] or await names.may_use(name)):
                 yield name

@@ -106,7 +106,8 @@ class _Search:
 
     async def _scan(self, stage: str, after: str) -> str:
         """Collect the matches of one stage. Return the name at which the page ends, or "" if the stage is complete."""
-        async with aclosing(walk_folder(self._view, self._names.path(""), after, self._may_list)) as names:
+        walk = walk_folder(self._view, self._names.path(""), after, self._may_list, self._names.find_list_filter)
+        async with aclosing(walk) as names:
             async for name in names:
                 self._work += 1
                 if not name.endswith("/"):

@@ -194,11 +194,13 @@ class _Restore:
         for stage in range(start.stage, 1 + SOURCES):
             after = start.name if stage == start.stage else ""
             if not stage:
-                async for name in walk_as_caller(self._delegate, mount, mount.view, folder, after):
+                async for name in walk_as_caller(self._ctx, self._delegate, mount, mount.view, folder, after):
                     yield Cursor(stage, name)
             elif (source := await self._sources.get(stage - 1)) is not None:
                 with reading_snapshot():
-                    async for name in walk_as_caller(self._delegate, mount, source.mount.view, folder, after):
+                    async for name in walk_as_caller(
+                        self._ctx, self._delegate, mount, source.mount.view, folder, after
+                    ):
                         yield Cursor(stage, name)
         newest = max((source.snapshot.created for source in await self._sources.all()), default=None)
         if newest is None and self._ctx.data["snapshot"] != NONE:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import tempfile
 from collections.abc import Callable
 from datetime import UTC, datetime
@@ -28,6 +29,11 @@ ALL = '"create", "read", "update", "patch", "delete", "list"'
 def rule(path: str, capabilities: str = ALL, more: str = "") -> str:
     """Return one rule of a policy."""
     return f'path "{path}" {{ capabilities = [{capabilities}]\n{more} }}\n'
+
+
+def list_rule(path: str, template: str = "{{ .path }}{{ .key }}", capabilities: str = '"list"') -> str:
+    """Return a rule with a list filter."""
+    return rule(path, capabilities, f"list_scan_response_keys_filter_path = {json.dumps(template)}")
 
 
 class SavedSnapshots:

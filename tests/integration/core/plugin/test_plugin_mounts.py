@@ -244,6 +244,21 @@ def test_rate_limit_keeps_requests_from_the_plugin(running):
     assert api("GET", "s/counter")["data"]["stored"] == statuses.count(200)
 
 
+def test_plugin_list_is_filtered(running):
+    api = follower_of(running)
+    listing = {"capabilities": ["list"], "list_scan_response_keys_filter_path": "{{ .path }}{{ .key }}"}
+    rules = {"s/data/filtered/*": listing, "s/data/filtered/b": {"capabilities": ["read"]}}
+    api("PUT", "sys/policies/acl/filtered", {"policy": json.dumps({"path": rules})})
+    token = api("POST", "auth/token/create", {"policies": ["filtered"]})["auth"]["client_token"]
+    assert api.send("LIST", "s/data/filtered", token=token).status_code == 404
+    for name in "abc":
+        api("POST", f"s/data/filtered/{name}", {"a": "b"})
+    listed = api("LIST", "s/data/filtered", token=token, params={"limit": 1})
+    for name in "abc":
+        api("DELETE", f"s/data/filtered/{name}")
+    assert listed["data"] == {"keys": ["b"]}
+
+
 def test_login_without_an_alias_cannot_bypass_mfa(running):
     api, path = follower_of(running), "identity/mfa/login-enforcement/all"
     method = api("POST", "identity/mfa/method/totp", {"issuer": "test"})["data"]["method_id"]

@@ -11,6 +11,7 @@ from unittest import mock
 import pytest
 from support import plugins
 from support.command import CommandResult, Holdfast
+from support.node.kv import list_rule
 from support.rollbacks import SavedCluster, cut_over
 from support.running import configured, running_cluster
 from support.servers.postgres import CREATION, postgres
@@ -62,6 +63,8 @@ def change_holdfast(cluster: Api, holdfast: Holdfast) -> None:
     cluster.call("DELETE", "identity/oidc/key/old")
     cluster.write("sys/policies/acl/unreadable", policy='path "a" { capabilities = ["read"] }')
     cluster.write("sys/policies/acl/lister", policy='path "keyed/metadata/a" { capabilities = ["list"] }')
+    filtered = list_rule("identity/oidc/key*", capabilities='"read", "list"') + list_rule("sys/policies/acl/")
+    cluster.write("sys/policies/acl/filtered", policy=filtered)
     for number, path in enumerate(NETWORK_RULES):
         holdfast(f"network-rule write rule-{number} -path={path} -cidr=127.0.0.0/8 -enforce")
 
@@ -92,8 +95,8 @@ class Returned:
     def severities(self, name: str) -> set[str]:
         return {item.severity for item in self.report.findings if item.name == name}
 
-    def status(self, method: str, path: str) -> int:
-        token = self.vault.write("auth/token/create", policies=["everything"])["auth"]["client_token"]
+    def status(self, method: str, path: str, *policies: str) -> int:
+        token = self.vault.write("auth/token/create", policies=["everything", *policies])["auth"]["client_token"]
         return self.vault.request(method, path, token=token).status_code
 
 
@@ -149,6 +152,14 @@ def test_a_mount_and_a_policy_that_the_import_left_out_are_unchanged(returned: R
 def test_routes_that_only_vault_has_are_denied(returned: Returned, path: str) -> None:
     assert returned.status("LIST", path) == 403
     assert returned.status("LIST", "identity/oidc/key") == 200
+
+
+def test_a_filtered_list_is_reported_and_denied_while_reads_remain(returned: Returned) -> None:
+    assert returned.severities("filtered") == {"withheld"}
+    assert returned.status("LIST", "identity/oidc/key", "filtered") == 403
+    assert returned.status("LIST", "sys/policies/acl", "filtered") == 403
+    assert {returned.status("GET", path, "filtered") for path in ("sys/policy", "sys/policies/acl")} == {403}
+    assert returned.status("GET", "identity/oidc/key/new", "filtered") == 200
 
 
 def test_unknown_mount_types_are_reported_and_stale_copies_denied(returned: Returned) -> None:

@@ -117,6 +117,16 @@ async def test_event_needs_list_subscribe_and_its_type_on_its_path(rules: str, e
             assert await node.paths(watch) == [f"secret/data/{name}" for name in expected.split()]
 
 
+@pytest.mark.parametrize(("entry", "prefix"), [("secret/metadata/", "secret/data/"), ("plain/", "plain/")])
+async def test_list_filter_hides_events(entry: str, prefix: str) -> None:
+    filtered = grant(f"{prefix}*", more='list_scan_response_keys_filter_path = "allowed/{{ .path }}{{ .key }}"')
+    async with event_node() as node:
+        token = await node.subscriber(filtered + grant(f"allowed/{entry}b/c", capabilities='"read"'))
+        async with node.subscribe(token=token) as watch:
+            await put(node, f"{prefix}a", f"{prefix}b", f"{prefix}b/c")
+            assert await node.paths(watch) == [f"{prefix}b/c"]
+
+
 async def test_templated_rule_grants_only_the_callers_events() -> None:
     async with event_node() as node:
         await node.subscriber(grant("secret/data/{{identity.entity.id}}/*"))

@@ -4,12 +4,15 @@ import itertools
 import random
 from unittest import mock
 
+import pytest
+from support.node.kv import list_rule
+
 from holdfast.core.plugin.effects import Check, Via
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.rules import Capability, Rule, read
 from holdfast.server.rollback import routes
 from holdfast.server.rollback.patterns import PatternIndex, overlap
-from holdfast.server.rollback.policies import render, restrict
+from holdfast.server.rollback.policies import render, restrict, withhold_filtered_lists
 from holdfast.server.rollback.routes import Alternative, find_bypasses
 
 PATHS = ["/".join(names) for length in (1, 2, 3) for names in itertools.product(("a", "ab", "c"), repeat=length)]
@@ -61,6 +64,22 @@ def test_a_rule_with_conditions_denies_and_other_rules_keep_their_constraints() 
     fields = ("capabilities", "allowed", "denied", "required", "min_wrapping_s")
     assert [getattr(kept, name) for name in fields] == [getattr(rules[0], name) for name in fields]
     assert (office.capabilities, office.conditions) == ({Capability.DENY}, None)
+
+
+@pytest.mark.parametrize(
+    ("other", "capabilities"),
+    [
+        ("kv/a/b/*", {"read"}),
+        ("kv/a/{{identity.entity.name}}/*", {"read"}),
+        ("kv/a/*", {"deny"}),
+        ("kv/{{identity.entity.name}}/*", {"deny"}),
+    ],
+)
+def test_a_filtered_rule_loses_list_or_denies_if_another_would_restore_it(other: str, capabilities: set[str]) -> None:
+    rules = read(list_rule("kv/a/*", capabilities='"read", "list", "scan"'))
+    everyone = PatternIndex((rule.pattern, rule) for rule in (*rules, *read(list_rule(other, ""))))
+    (written,) = read(render(withhold_filtered_lists(rules, everyone)))
+    assert (written.capabilities, written.ignored, written.list_filter) == (capabilities, set(), None)
 
 
 def test_index_finds_exactly_the_overlapping_patterns() -> None:
