@@ -18,6 +18,9 @@ from holdfast.proto.errors import HoldfastError, Overloaded
 WAITING_MAX = 1024
 """The queue length for a slow client. On overflow, the queue is replaced by `Resynchronize`."""
 
+BATCH_MAX = 256
+"""The number of messages that are sent together. A round trip to a worker for each would be slower than the writes."""
+
 # Estimates for the byte budget.
 _WATCH_BYTES = 16 * 1024
 _PATH_BYTES = 1024
@@ -32,6 +35,7 @@ _MESSAGE_BYTES = 1536
 _MESSAGES_PER_CHARGE = 16
 
 _BACKLOG = "backlog"
+_BATCH = "batch"
 
 
 class Watch:
@@ -99,11 +103,18 @@ class Watch:
         if len(self._waiting) >= self._waiting_max:
             return False
         if self._account is not None and len(self._waiting) >= self._counted_messages:
-            try:
-                self._account.hold_now(_BACKLOG, _MESSAGES_PER_CHARGE * _MESSAGE_BYTES)
-            except Overloaded:
+            if not self._reserve(_BACKLOG, _MESSAGES_PER_CHARGE * _MESSAGE_BYTES):
                 return False
             self._counted_messages += _MESSAGES_PER_CHARGE
+        return True
+
+    def _reserve(self, purpose: str, size: int) -> bool:
+        """Count bytes in the budget, or return False if it has no room."""
+        if self._account is not None:
+            try:
+                self._account.hold_now(purpose, size)
+            except Overloaded:
+                return False
         return True
 
     def _clear_queue(self) -> None:
@@ -154,20 +165,35 @@ class Watch:
         return self
 
     async def __anext__(self) -> Message:
-        while True:
-            queued, accesses = await self._peek(), self.accesses
-            message: Message | None = queued
-            if self._screen is not None:
-                message = await self._screen(self, queued)
-            if self._held or accesses is not self.accesses or not self._waiting or self._waiting[0] is not queued:
-                continue  # the watch was paused, ended or overrun meanwhile
-            self._waiting.popleft()
-            if not self._waiting:
-                self._clear_queue()
-            if isinstance(message, Resynchronize):
-                self.may_have_lost_access = False
-            if message is not None:
-                return message
+        while (message := await self._take()) is None:
+            pass
+        return message
+
+    async def next_batch(self) -> list[Message]:
+        """Wait for a message, and return it with those behind it. They count in the budget until the next call."""
+        if self._account is not None:
+            self._account.release(_BATCH)
+        batch = [await anext(self)]
+        for _ in range(BATCH_MAX - 1):
+            if self._held or not self._waiting or not self._reserve(_BATCH, _MESSAGE_BYTES):
+                break
+            if (message := await self._take()) is not None:
+                batch.append(message)
+        return batch
+
+    async def _take(self) -> Message | None:
+        """Wait for a message, and return what the client may learn from it."""
+        queued = await self._peek()
+        accesses = self.accesses
+        message = queued if self._screen is None else await self._screen(self, queued)
+        if self._held or accesses is not self.accesses or not self._waiting or self._waiting[0] is not queued:
+            return None  # the watch was paused, ended or overrun meanwhile
+        self._waiting.popleft()
+        if not self._waiting:
+            self._clear_queue()
+        if isinstance(message, Resynchronize):
+            self.may_have_lost_access = False
+        return message
 
     async def _peek(self) -> Message:
         """Wait until a message can be delivered, and return it without removing it."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
 
@@ -12,7 +13,7 @@ from websockets.frames import CloseCode
 
 from holdfast.core.mounts.resolved_route import Routes
 from holdfast.core.request import Operation
-from holdfast.core.watch import Changed, Heartbeat, Resynchronize, Watch, Watches
+from holdfast.core.watch import Changed, Heartbeat, Message, Resynchronize, Watch, Watches
 from holdfast.core.watch.events import Event
 from holdfast.core.watch.subscription import EVENT_STREAM
 from holdfast.gateways.common.call import Call, request_of
@@ -47,17 +48,22 @@ class EventStreams:
             responder = asyncio.create_task(socket.respond_until_closed())
             responder.add_done_callback(partial(_end_after_client, watch))
             try:
-                async for message in watch:
-                    if isinstance(message, Changed):
-                        await socket.send_text(encode_event(message.what, self.node_id))
-                    elif isinstance(message, Heartbeat):
-                        await socket.ping()
-                    elif isinstance(message, Resynchronize):
-                        raise Unavailable(_MISSED)
+                while True:
+                    self._queue(await watch.next_batch(), socket)
+                    await socket.flush()
             except (Cancelled, OSError):
                 return
             finally:
                 responder.cancel()
+
+    def _queue(self, messages: Sequence[Message], socket: WebSocket) -> None:
+        for message in messages:
+            if isinstance(message, Changed):
+                socket.queue_text(encode_event(message.what, self.node_id))
+            elif isinstance(message, Heartbeat):
+                socket.queue_ping()
+            elif isinstance(message, Resynchronize):
+                raise Unavailable(_MISSED)
 
 
 def _end_after_client(watch: Watch, responder: asyncio.Task[None]) -> None:

@@ -5,6 +5,7 @@ The `websockets` package checks the handshake, and encodes and parses the frames
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import time
 from contextlib import suppress
@@ -38,6 +39,8 @@ class WebSocket:
         self._send = send
         self._protocol = ServerProtocol(state=State.OPEN, max_size=RECEIVED_BURST_BYTES, logger=_SILENT)
         self._accept_key = self._check_handshake(scope)
+        self._sending = asyncio.Lock()
+        """Many frames are written in parts, and a pong must not come between them."""
         self.is_accepted = False
 
     def _check_handshake(self, scope: Scope) -> str:
@@ -62,19 +65,17 @@ class WebSocket:
         headers = [(b"upgrade", b"websocket"), (b"connection", b"Upgrade"), accept]
         self.is_accepted = True
         await self._send({"type": "http.response.start", "status": 101, "headers": headers})
-        await self._flush()
+        await self.flush()
 
-    async def send_text(self, text: bytes) -> None:
-        """Send a message in UTF-8, unless the client has begun to close. Waits while the client does not read."""
+    def queue_text(self, text: bytes) -> None:
+        """Add a message in UTF-8 to the next `flush`, unless the client has begun to close."""
         if self.is_open:
             self._protocol.send_text(text)
-            await self._flush()
 
-    async def ping(self) -> None:
-        """Send a ping, so that proxies keep an idle connection open."""
+    def queue_ping(self) -> None:
+        """Add a ping to the next `flush`, so that proxies keep an idle connection open."""
         if self.is_open:
             self._protocol.send_ping(b"")
-            await self._flush()
 
     async def respond_until_closed(self) -> None:
         """Respond to the client's control frames until it closes, disconnects or breaks the protocol."""
@@ -92,7 +93,7 @@ class WebSocket:
                 has_message = any(isinstance(frame, Frame) and frame.opcode in DATA_OPCODES for frame in frames)
                 if (allowance < 0 or has_message) and self._protocol.state is State.OPEN:
                     self._protocol.fail(CloseCode.POLICY_VIOLATION, "send no messages, and only a few pings")
-                await self._flush()
+                await self.flush()
 
     async def close(self, code: int = CloseCode.NORMAL_CLOSURE, reason: str = "") -> None:
         """Send a close frame, unless one was sent, and end the exchange."""
@@ -100,6 +101,8 @@ class WebSocket:
             self._protocol.send_close(code, reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore"))
         await self._send({"type": "http.response.body", "body": b"".join(self._protocol.data_to_send())})
 
-    async def _flush(self) -> None:
+    async def flush(self) -> None:
+        """Send the queued frames. Waits while the client does not read."""
         body = b"".join(self._protocol.data_to_send())
-        await self._send({"type": "http.response.body", "body": body, "more_body": True})
+        async with self._sending:
+            await self._send({"type": "http.response.body", "body": body, "more_body": True})
