@@ -20,6 +20,7 @@ from holdfast.gateways.http.exchange import (
     build_error,
     build_scope,
 )
+from holdfast.gateways.http.repeated_headers import SUBSCRIPTION, drop_superseded
 
 if TYPE_CHECKING:
     from holdfast.gateways.asgi import Event, Reply
@@ -191,6 +192,8 @@ class Http1:
 
     def _parse_head(self) -> None:
         buffer = self._buffer.lstrip(b"\r\n")
+        if buffer.startswith(SUBSCRIPTION):
+            buffer = drop_superseded(buffer)
         end = buffer.find(b"\r\n\r\n", 0, HEAD_BYTES_MAX)
         if end < 0:
             self._await_head(buffer)

@@ -8,10 +8,11 @@ from __future__ import annotations
 import socket
 import ssl
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from websockets.client import ClientProtocol
+from websockets.datastructures import Headers
 from websockets.frames import Close, Frame, Opcode
 from websockets.http11 import Response
 from websockets.uri import parse_uri
@@ -22,12 +23,12 @@ WAIT_S = 60.0
 class WebSocketClient:
     """response: that to the handshake, which may be a rejection."""
 
-    def __init__(self, connection: socket.socket, protocol: ClientProtocol, token: str) -> None:
+    def __init__(self, connection: socket.socket, protocol: ClientProtocol, headers: Headers) -> None:
         self._connection = connection
         self._received: deque[Frame | Response] = deque()
         self.protocol = protocol
         request = protocol.connect()
-        request.headers["X-Vault-Token"] = token
+        request.headers.update(headers)
         protocol.send_request(request)
         self.response = self._next()
 
@@ -52,8 +53,12 @@ class WebSocketClient:
 
 
 @contextmanager
-def open_websocket(url: str, token: str, context: ssl.SSLContext | None) -> Iterator[WebSocketClient]:
+def open_websocket(
+    url: str, token: str, context: ssl.SSLContext | None, earlier: Sequence[tuple[str, str]] = ()
+) -> Iterator[WebSocketClient]:
+    """earlier: the headers before the token."""
+    headers = Headers([*earlier, ("X-Vault-Token", token)])
     uri = parse_uri(url)
     connection = socket.create_connection((uri.host, uri.port), WAIT_S)
     with connection if context is None else context.wrap_socket(connection, server_hostname=uri.host) as stream:
-        yield WebSocketClient(stream, ClientProtocol(uri), token)
+        yield WebSocketClient(stream, ClientProtocol(uri), headers)

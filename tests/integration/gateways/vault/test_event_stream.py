@@ -152,6 +152,16 @@ def test_client_that_sends_a_message_or_floods_with_pings_is_disconnected(runnin
         assert socket.await_close()[0] == 1008
 
 
+@pytest.mark.parametrize("attempts", [1, 5000])
+def test_last_of_the_tokens_that_vault_proxy_accumulates_counts(running: Running, attempts: int) -> None:
+    earlier = [("X-Vault-Namespace", "team/")] * attempts + [("X-Vault-Token", f"ended-{n}") for n in range(attempts)]
+    url = f"wss://{running.cluster.nodes[0].api_address}/v1/{PATH}"
+    with open_websocket(url, running.token, trusted(running), earlier) as socket:
+        assert socket.response.status_code == 101
+        write(running, "team/secret/data/attempts", data={"a": "b"})
+        assert json.loads(socket.receive())["data"]["namespace"] == "team/"
+
+
 def test_restore_closes_the_stream(running: Running, tmp_path: Path) -> None:
     with running.client() as client, contextlib.ExitStack() as stack:
         client.snapshots.save(tmp_path / "state.snap")
@@ -161,9 +171,13 @@ def test_restore_closes_the_stream(running: Running, tmp_path: Path) -> None:
     running.cluster.wait_serving()
 
 
+MOUNTS = "secret/*", "plain/*", "team/*"
+
+TOKEN_FILE = 'method "token_file" { config = { token_file_path = "token" } }'
+
 PROXY = """
 auto_auth {
-  method "token_file" { config = { token_file_path = "token" } }
+  METHOD
 }
 cache { cache_static_secrets = true }
 api_proxy { use_auto_auth_token = true }
@@ -241,10 +255,10 @@ class History:
 def test_vault_proxy_settles_on_what_a_node_returns_through_leader_kills(
     running: Running, tmp_path: Path, seed: int
 ) -> None:
-    rules = [grant(f"{mount}/*", capabilities='"read", "list", "subscribe"') for mount in ("secret", "plain", "team")]
+    rules = [grant(path, capabilities='"read", "list", "subscribe"') for path in MOUNTS]
     (tmp_path / "token").write_text(create_token(running, SUBSCRIBE, *rules))
     [port] = free_ports(1)
-    (tmp_path / "proxy.hcl").write_text(PROXY.replace("PORT", str(port)))
+    (tmp_path / "proxy.hcl").write_text(PROXY.replace("PORT", str(port)).replace("METHOD", TOKEN_FILE))
     history = History(running, seed, port)
     leader = running.cluster.wait_serving()
     own = random.Random(seed).choice([node for node in running.cluster.nodes if node is not leader])
@@ -266,6 +280,34 @@ def test_vault_proxy_settles_on_what_a_node_returns_through_leader_kills(
             history.change(4)
             history.settle(versions=False)
         assert history.hits
+
+
+APPROLE = """method "approle" {
+    config = { role_id_file_path = "role-id", secret_id_file_path = "secret-id" }
+  }"""
+
+
+@pytest.mark.exhaustive
+def test_vault_proxy_subscribes_again_after_a_new_login(running: Running, tmp_path: Path) -> None:
+    policy = SUBSCRIBE + "".join(grant(path, capabilities='"read", "list", "subscribe"') for path in MOUNTS)
+    write(running, "sys/policies/acl/proxy", policy=policy)
+    write(running, "sys/auth/approle", type="approle")
+    write(running, "auth/approle/role/proxy", token_policies=["proxy"], role_id="proxy")
+    (tmp_path / "role-id").write_text("proxy")
+    (tmp_path / "secret-id").write_text(write(running, "auth/approle/role/proxy/secret-id").data["secret_id"])
+    [port] = free_ports(1)
+    (tmp_path / "proxy.hcl").write_text(PROXY.replace("PORT", str(port)).replace("METHOD", APPROLE))
+    history = History(running, 0, port)
+    own = running.cluster.nodes[0]
+    with run_vault(running, own, tmp_path, "", "proxy", "-config=proxy.hcl") as output:
+        eventually(lambda: running.metric(own, "holdfast_watches") == 1, "the proxy subscribes")
+        history.change(10)
+        history.settle(versions=False)
+        write(running, "sys/leases/revoke-prefix/auth/approle")
+        eventually(lambda: "invalid token" in output.read_text(), "the stream ends")
+        eventually(lambda: running.metric(own, "holdfast_watches") == 1, "the proxy subscribes again")
+        history.change(10)
+        history.settle(versions=False)
 
 
 def test_lost_quorum_closes_the_stream_before_the_node_seals(running: Running) -> None:
