@@ -431,6 +431,8 @@ class Group(_Common, click.Group):
             suggestions = [f"{root.info_name} {line}" for line in root.command.find_command_lines(name)]
             suggestions += [f"{ctx.command_path} {near}" for near in get_close_matches(name, self.list_commands(ctx))]
             hint = f" Did you mean `{'` or `'.join(suggestions[:3])}`?" if suggestions else ""
+            if ctx is root and name == "events":
+                hint = " Use `vault events subscribe`, which works with Holdfast, or any WebSocket client."
             ctx.fail(f"No such command '{name}'.{hint}")
         return super().resolve_command(ctx, args)
 
