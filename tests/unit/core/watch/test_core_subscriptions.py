@@ -127,6 +127,26 @@ async def test_list_filter_hides_events(entry: str, prefix: str) -> None:
             assert await node.paths(watch) == [f"{prefix}b/c"]
 
 
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_list_filter_hides_every_type_of_event_for_the_names_that_its_list_hides(namespace: str) -> None:
+    more = 'list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"'
+    rules = grant(f"{namespace}secret/*", more=more)
+    rules += grant(f"{namespace}secret/metadata/f/shown", capabilities='"read", "list", "subscribe"')
+    async with event_node() as node:
+        await add_namespaces(node, "team")
+        token = await node.subscriber(rules)
+        async with node.subscribe(data={"namespaces": "*"}, token=token) as watch:
+            await put(node, f"{namespace}secret/data/f/hidden", f"{namespace}secret/data/f/shown")
+            assert (await node.ask("list", f"{namespace}secret/metadata/f/", token=token))["keys"] == ["shown"]
+            for name in ("f/hidden", "f/shown"):
+                for route in ("delete", "undelete", "destroy"):
+                    await node.write(f"{namespace}secret/{route}/{name}", {"versions": [1]})
+                await node.ask("delete", f"{namespace}secret/metadata/{name}")
+            paths = set(await node.paths(watch))
+    routes = "data", "delete", "undelete", "destroy", "metadata"
+    assert paths == {f"{namespace}secret/{route}/f/shown" for route in routes}
+
+
 async def test_templated_rule_grants_only_the_callers_events() -> None:
     async with event_node() as node:
         await node.subscriber(grant("secret/data/{{identity.entity.id}}/*"))
@@ -307,6 +327,25 @@ async def test_slow_reader_is_interrupted_before_any_later_event() -> None:
             assert (await next_event(fast)).path == "marker/a"
         with pytest.raises(Interrupted):
             await next_event(slow)
+
+
+async def test_waiting_events_are_taken_together_and_stay_in_the_budget_meanwhile() -> None:
+    async with event_node() as node:
+        budget = new_budget(Usage.private())
+        budget.find_tenant = node.core.inspector.tenant
+        token = await node.subscriber(grant("secret/*"), grant("secret/data/last", capabilities='"deny"'))
+        with CallAccount(budget, {}):
+            async with node.subscribe(token=token) as watch, node.subscribe() as witness:
+                await watch.next_batch()
+                await put(node, *(f"secret/data/{name}" for name in (*range(40), "last")))
+                while (await next_event(witness)).path != "secret/data/last":
+                    pass
+                batch = await watch.next_batch()
+                assert [message.what.path for message in batch] == [f"secret/data/{n}" for n in range(40)]
+                held = budget.total.held.total
+                await put(node, "secret/data/a")
+                assert len(await watch.next_batch()) == 1
+                assert held - budget.total.held.total > 40 * 1024
 
 
 async def test_backlog_of_writes_interrupts_all_subscribers() -> None:
