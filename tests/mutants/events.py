@@ -36,7 +36,10 @@ MUTANTS = (
         "events_omit_pruned_versions",
         "a cache keeps serving a version that no longer exists",
         Edit(
-            "engines/kv/stream_events.py", "_Change._describe_versions", "old.destroyed", "old.destroyed or new is None"
+            "engines/kv/stream_events.py",
+            "_Change._describe_versions",
+            "changed['destroy'].append(number)",
+            "new and changed['destroy'].append(number)",
         ),
         (_CACHE,),
     ),
