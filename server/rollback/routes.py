@@ -112,7 +112,18 @@ def find_bypasses(
             if any(_grants(other, rule, alternative, canonical, path) for other in everyone.find(path)):
                 is_listed = path.endswith("/") and Capability.LIST in rule.capabilities  # a denial would end that too
                 (remaining if is_listed and not is_denial else closed).add(path)
+        if folder := _find_overridden_folder(rule, everyone, named):
+            (remaining if "+" in folder.split("/") else closed).add(folder)  # only an exact rule takes precedence
     return closed, remaining - closed
+
+
+def _find_overridden_folder(rule: Rule, everyone: PatternIndex[Rule], named: set[str]) -> str:
+    """Return the folder of a filtered rule `a/b/*` if Vault lets a rule such as `a/*` grant its list, or else ""."""
+    path = rule.pattern.removesuffix("/*")
+    if rule.list_filter is None or path == rule.pattern or named & {path, f"{path}/"}:
+        return ""
+    listing = (other for other in everyone.find(path) if Capability.LIST in other.capabilities)
+    return f"{path}/" if any(other.list_filter is None and other.pattern != rule.pattern for other in listing) else ""
 
 
 def _restricted_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
@@ -130,18 +141,24 @@ def _restricted_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> I
             canonical, path = alternative.paths_for(rule.pattern)
             if overlap(rule.pattern, canonical) and not includes(rule.pattern, path):
                 yield alternative, canonical, path
-    if rule.list_filter is not None:
-        yield from _unfiltered_routes(rule, alternatives)
+    limits_list = rule.list_filter or rule.conditions or rule.min_wrapping_s or rule.max_wrapping_s
+    if Capability.DENY in rule.capabilities or (Capability.LIST in rule.capabilities and limits_list):
+        yield from _other_list_routes(rule, alternatives)
 
 
-def _unfiltered_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
-    """Yield the routes that return a filtered list, except those that the rule stops granting when it loses "list"."""
+def _other_list_routes(rule: Rule, alternatives: PatternIndex[Alternative]) -> Iterator[tuple[Alternative, str, str]]:
+    """Yield the routes that return a list which a rule restricts, except those that the rule covers in Vault too."""
     folder = rule.pattern.removesuffix("/*").removesuffix("/")  # a canonical route has no final slash
     for pattern in {rule.pattern, folder}:
         for alternative in alternatives.find(pattern):
             canonical, path = alternative.paths_for(pattern)
-            is_read = alternative.via.route.startswith("read ")
-            if alternative.capability is Capability.LIST and (is_read or not includes(rule.pattern, path)):
+            if alternative.capability is not Capability.LIST:
+                continue
+            if rule.list_filter is None:
+                is_open = not (alternative.is_read_of_list or includes(rule.pattern, path))
+            else:  # the rule loses "list", but keeps "read"
+                is_open = alternative.via.route.startswith("read ") or not includes(rule.pattern, path)
+            if is_open:
                 yield alternative, canonical, path
 
 

@@ -65,6 +65,8 @@ def change_holdfast(cluster: Api, holdfast: Holdfast) -> None:
     cluster.write("sys/policies/acl/lister", policy='path "keyed/metadata/a" { capabilities = ["list"] }')
     filtered = list_rule("identity/oidc/key*", capabilities='"read", "list"') + list_rule("sys/policies/acl/")
     cluster.write("sys/policies/acl/filtered", policy=filtered)
+    cluster.write("sys/policies/acl/filtered-folder", policy=list_rule("identity/oidc/key/*"))
+    cluster.write("sys/policies/acl/no-names", policy='path "sys/policies/acl/" { capabilities = ["deny"] }')
     for number, path in enumerate(NETWORK_RULES):
         holdfast(f"network-rule write rule-{number} -path={path} -cidr=127.0.0.0/8 -enforce")
 
@@ -160,6 +162,12 @@ def test_a_filtered_list_is_reported_and_denied_while_reads_remain(returned: Ret
     assert returned.status("LIST", "sys/policies/acl", "filtered") == 403
     assert {returned.status("GET", path, "filtered") for path in ("sys/policy", "sys/policies/acl")} == {403}
     assert returned.status("GET", "identity/oidc/key/new", "filtered") == 200
+    assert returned.status("LIST", "identity/oidc/key", "filtered-folder") == 403
+
+
+def test_a_denied_list_is_denied_at_its_other_routes(returned: Returned) -> None:
+    assert {returned.status(method, "sys/policy", "no-names") for method in ("GET", "LIST")} == {403}
+    assert returned.status("GET", "sys/policy") == 200
 
 
 def test_unknown_mount_types_are_reported_and_stale_copies_denied(returned: Returned) -> None:

@@ -82,6 +82,20 @@ def test_a_filtered_rule_loses_list_or_denies_if_another_would_restore_it(other:
     assert (written.capabilities, written.ignored, written.list_filter) == (capabilities, set(), None)
 
 
+@pytest.mark.parametrize(
+    ("pattern", "other", "expected"),
+    [
+        ("kv/a/*", "kv/*", ({"kv/a/"}, set())),
+        ("kv/+/*", "kv/*", (set(), {"kv/+/"})),
+        ("kv/a/*", "kv/b*", (set(), set())),
+    ],
+)
+def test_a_broader_rule_does_not_restore_a_filtered_list(pattern: str, other: str, expected: object) -> None:
+    rules = read(list_rule(pattern))
+    everyone = PatternIndex((rule.pattern, rule) for rule in (*rules, *read(list_rule(other, ""))))
+    assert find_bypasses(rules, everyone, PatternIndex([])) == expected
+
+
 def test_index_finds_exactly_the_overlapping_patterns() -> None:
     rng, segments = random.Random(1), ("a", "ab", "c", "", "+", "a{{identity.entity.name}}")
 
