@@ -30,6 +30,7 @@ from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules, Reason
 from holdfast.core.policy.conditions import Conditions
+from holdfast.core.policy.evaluation import FilteredList
 from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.policy.store import policy_name
 from holdfast.core.policy.templates import Subject
@@ -100,6 +101,7 @@ class _Side:
 
     decision: Decision
     assumptions: list[tuple[Any, ...]]
+    list_filters: frozenset[FilteredList]
 
     @property
     def level(self) -> int:
@@ -212,7 +214,7 @@ class _Replay:
                 outcome = await evaluation.run(routes, _to_access(request, operation))
                 for rule in evaluation.rules:
                     self._note_conditions(rule.conditions)
-                sides.append(_Side(outcome.decision, evaluation.assumptions))
+                sides.append(_Side(outcome.decision, evaluation.assumptions, frozenset(outcome.list_filters)))
             pairs.append((sides[0], sides[1]))
         if request.outcome != DENIED:  # the target's state was one in which the stored policies allow the request
             pairs = [pair for pair in pairs if pair[0].level] or pairs
@@ -248,6 +250,10 @@ class _Replay:
         """Compare two decisions. If the first depends on unknown details, the recorded outcome settles it."""
         rule = after.decision.deciding
         line = next((source.rule.line for source in (rule.sources if rule else ()) if source.policy == self._name), 0)
+        if before.level and before.level == after.level and before.list_filters != after.list_filters:
+            if not after.list_filters:
+                return _Verdict(Change.NEWLY_ALLOWED, "the list is no longer filtered", line)
+            return _Verdict(Change.UNKNOWN, "the list gets a new filter, and the audit log lacks its entries", line)
         is_same_reason = before.decision.reason is after.decision.reason
         if not (before.level or after.level) or (is_same_reason and before.assumptions == after.assumptions):
             return _UNCHANGED

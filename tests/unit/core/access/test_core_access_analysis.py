@@ -305,6 +305,23 @@ async def test_a_draft_is_unknown_only_where_it_depends_on_a_hidden_value(
         assert (effect["requests"], changes(effect).get(f"update {CREATE}")) == (1, expected)
 
 
+FILTER = 'list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"'
+
+
+@pytest.mark.parametrize(
+    ("stored", "draft", "expected"), [("", FILTER, "unknown"), (FILTER, "", "newly_allowed"), (FILTER, FILTER, None)]
+)
+async def test_a_draft_reports_a_changed_list_filter(
+    tmp_path: Path, stored: str, draft: str, expected: str | None
+) -> None:
+    async with audited_node(tmp_path) as node:
+        await node.ask("update", "secret/data/a/b", SECRET)
+        await node.write_policy("app", rule("secret/metadata/*", "list", more=stored))
+        await node.ask("list", "secret/metadata", token=(await node.create_token("app"))["client_token"])
+        effect = await node.analyze("policy", name="app", policy="\n" + rule("secret/metadata/*", "list", more=draft))
+        assert (effect["requests"], changes(effect).get("list secret/metadata")) == (1, expected)
+
+
 async def test_a_write_is_unknown_if_only_a_create_or_only_an_update_would_change(tmp_path: Path) -> None:
     async with audited_node(tmp_path) as node:
         await node.write_policy("app", rule("secret/data/a", "create", "update") + rule("secret/data/b", "create"))
