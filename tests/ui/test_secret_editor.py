@@ -13,6 +13,7 @@ from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
 from support.command import Holdfast
 from support.issuer import issuer
+from support.node.kv import list_rule, rule
 
 PASSWORD = "correct horse"
 TEAM = """path "edit/data/team/*" { capabilities = ["create", "read", "update", "delete"] }
@@ -257,9 +258,19 @@ def test_folder_comparison_reports_nested_keys_disabled_secrets_and_an_empty_sid
     ui.expect_text("edit/left/off: this version is disabled")
     ui.fill("Other folder", "edit/data/right")
     ui.click("Compare")
-    ui.expect_text("No secrets exist below edit/data/right/.")
+    ui.expect_text("No secrets are listed below edit/data/right/.")
     ui.expect_text("use edit/right/.")
     ui.check("compare-problems")
+
+
+@pytest.mark.exhaustive
+def test_folder_comparison_does_not_report_a_hidden_secret_as_missing(ui: Ui, api: Api) -> None:
+    for path in ("open/denied", "open/readable", "open/absent", "filtered/denied", "filtered/readable"):
+        put(api, f"team/{path}", key="same")
+    policy = TEAM + list_rule("edit/metadata/team/filtered/*") + rule("edit/subkeys/team/filtered/denied", '"deny"')
+    ui.open("/secrets/edit/team/open/?view=compare&other=edit/team/filtered", token=api.create_token("partial", policy))
+    expect(rows(ui)).to_have_text(["absent all keyspresentmissing", "denied all keyspresentmissing or hidden"])
+    ui.expect_text("1 secret with the same keys")
 
 
 @pytest.mark.exhaustive

@@ -73,9 +73,9 @@ async function findFolder(typed: string, signal: AbortSignal): Promise<Item> {
 function sideColumn(folder: Item, missing: Mismatch["kind"]): Column<Mismatch> {
   return {
     header: fullPath(folder),
-    cell: ({ name, kind }) =>
+    cell: ({ name, kind, mayBeHidden }) =>
       kind === missing ? (
-        <Badge tone="danger">missing</Badge>
+        <Badge tone={mayBeHidden ? "warning" : "danger"}>{mayBeHidden ? "missing or hidden" : "missing"}</Badge>
       ) : (
         <Link to={urlOf(folder) + name}>{kind === "changed" ? "differs" : "present"}</Link>
       ),
@@ -96,7 +96,9 @@ function Results({ folder, choice }: { folder: Item; choice: Choice }) {
     <Async query={query}>
       {({ other, mismatches, matching, denied, unreadable, empty }) => (
         <div class="stack comparison">
-          {empty.length > 0 && <Alert tone="warning">No secrets exist below {empty.map(fullPath).join(" or ")}.</Alert>}
+          {empty.length > 0 && (
+            <Alert tone="warning">No secrets are listed below {empty.map(fullPath).join(" or ")}.</Alert>
+          )}
           {empty.includes(other) && <ShortPathHint item={other} />}
           {unreadable.length > 0 && (
             <Alert tone="warning" title={`${formatCount(unreadable.length, "secret")} could not be read`}>

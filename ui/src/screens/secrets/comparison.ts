@@ -13,6 +13,8 @@ export interface Mismatch {
   keys?: string[];
   /** "added" is only in the second folder, and "removed" only in the first. */
   kind: "added" | "changed" | "removed";
+  /** The folder that lacks the secret denies reading it, so a list filter may only be hiding it. */
+  mayBeHidden?: boolean;
 }
 
 export interface Comparison {
@@ -64,12 +66,12 @@ export async function compareFolders(folders: [Item, Item], values: boolean, sig
   }
   const result: Comparison = { mismatches: [], matching: 0, denied: [], unreadable: [], empty: [] };
 
-  /** Load `name` on each side that lists it. Return undefined if a side cannot be read. */
-  const loadBoth = async <T>(name: string, listed: boolean[], load: (item: Item) => Promise<T>) => {
+  /** Load `name` on the selected sides. Return undefined if a side cannot be read. */
+  const loadBoth = async <T>(name: string, selected: boolean[], load: (item: Item, side: number) => Promise<T>) => {
     let skipped = false;
     const loading = folders.map(async (folder, side) => {
       try {
-        return listed[side] ? await load(below(folder, name)) : undefined;
+        return selected[side] ? await load(below(folder, name), side) : undefined;
       } catch (error) {
         if (!name || !(isDenied(error) || detailsOf(error).reason === "FAILED_PRECONDITION")) throw error;
         if (isDenied(error)) result.denied.push(fullPath(folder) + name);
@@ -82,13 +84,21 @@ export async function compareFolders(folders: [Item, Item], values: boolean, sig
     return skipped ? undefined : sides;
   };
   const compareSecret = async (name: string, listed: boolean[]) => {
-    const [first, second] = (await loadBoth(name, listed, (item) => readSecret(item, values, signal))) ?? [];
+    let mayBeHidden = false;
+    // A list filter can omit a secret that exists, so the side that does not list it is read too.
+    const read = (item: Item, side: number) =>
+      readSecret(item, values, signal).catch((error) => {
+        if (listed[side] || !isDenied(error)) throw error;
+        mayBeHidden = true;
+        return undefined;
+      });
+    const [first, second] = (await loadBoth(name, [true, true], read)) ?? [];
     if (first && second) {
       const differences = compareKeys(first, second);
       for (const { keys, kind } of differences) result.mismatches.push({ name, keys, kind });
       if (!differences.length) result.matching++;
     } else if (first || second) {
-      result.mismatches.push({ name, kind: first ? "removed" : "added" });
+      result.mismatches.push({ name, kind: first ? "removed" : "added", mayBeHidden });
     }
   };
   const walk = async (prefix: string, listed: boolean[]) => {
