@@ -74,6 +74,10 @@ class DryRunPolicy:
         self.trial.decisions.append((access, decision))
         return decision
 
+    async def has_list_filters(self, txn: Transaction, token: AuthenticatedToken) -> bool:
+        """Return whether any rule of the token's policies has a list filter."""
+        return await self._policies.has_list_filters(txn, token)
+
     def clear_caches(self) -> None:
         """Do nothing: the stored policies have the only cache."""
 

@@ -75,7 +75,18 @@ class _Lookup(NamedTuple):
         operation, path = self.operation, self.path(name)
         if operation is Operation.CREATE and (name in self.spellings or self.route.spec.exists is None):
             operation = Operation.UPDATE
-        return await ctx.allows(operation, f"/{path}/" if operation is Operation.LIST else f"/{path}")
+        if operation is not Operation.LIST:
+            return await ctx.allows(operation, f"/{path}")
+        return await ctx.allows(operation, f"/{path}/") and not await _is_hidden(ctx, path)
+
+
+async def _is_hidden(ctx: HandlerContext, path: str) -> bool:
+    """Return whether the list of a path is filtered, and that of its folder does not show it."""
+    if await ctx.find_list_filter(f"/{path}/") is None:
+        return False
+    folder, _, name = path.rpartition("/")
+    shows = await ctx.find_list_filter(f"/{folder}/")
+    return shows is not None and not await shows(name)
 
 
 class StoredNames:

@@ -117,7 +117,7 @@ class BinaryRequests:
         async def apply(call: Call, txn: Transaction) -> Response:
             target = msgspec.structs.replace(admitted.target, txn=txn)
             routed = RoutedRequest(call.request, target, admitted.route, admitted.token)
-            shows = await self.effects.find_list_filter(routed, admitted.route.path)
+            shows = await self.effects.evaluate_list_filter(routed, admitted.route.path)
             return response if shows is None else await filter_response(response, shows)
 
         return await self.committer.current(admitted.target.call, apply)

@@ -135,7 +135,13 @@ class EffectGuard:
         return await self.network.allows(target, place.path, objects)
 
     async def find_list_filter(self, routed: RoutedRequest, path: str) -> EntryFilter | None:
-        """Implement `HandlerContext.find_list_filter`. A list that the policies deny shows nothing."""
+        """Implement `HandlerContext.find_list_filter`, without an evaluation for a token that has no filter."""
+        if not await self.policy.has_list_filters(routed.target.txn, routed.token):
+            return None
+        return await self.evaluate_list_filter(routed, path)
+
+    async def evaluate_list_filter(self, routed: RoutedRequest, path: str) -> EntryFilter | None:
+        """Return the filter of a list, or None if it is complete. A list that the policies deny shows nothing."""
         target = await _move(routed.target, path[1:] if path.startswith("/") else routed.route.mount_path + path)
         access = self._bare_access(routed, target.namespace_path.path, Operation.LIST)
         outcome = await self._evaluate(target, routed.token, msgspec.structs.replace(access, is_approved=True))

@@ -253,7 +253,7 @@ class HandlerContext(msgspec.Struct, frozen=True):
     """The namespace that the client named, if `scope` is that of a credential instead. For the core's own engines."""
     find_list_filter: Callable[[str], Awaitable[EntryFilter | None]] = _no_list_filter
     """Returns the filter that the caller's policies put on the list of a path, which is written as for `allows`. None
-    if the list is complete. For handlers that reveal names because the caller may list them."""
+    if the list is complete. For handlers that reveal names after checking that the caller may list them."""
 
     @property
     def subrequest(self) -> Subrequest:

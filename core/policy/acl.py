@@ -40,6 +40,10 @@ class Policy(Protocol):
         """
         ...
 
+    async def has_list_filters(self, txn: Transaction, token: AuthenticatedToken) -> bool:
+        """Return whether any rule of the token's policies has a list filter."""
+        ...
+
     def clear_caches(self) -> None:
         """Clear all cached data."""
         ...
@@ -191,6 +195,7 @@ class Acl:
         "_parts",
         "_template_prefixes",
         "_templated",
+        "has_list_filters",
         "is_loose",
         "unfilled",
         "vault_mode",
@@ -206,6 +211,7 @@ class Acl:
         self._ceiling: Acl | None = None
         self.vault_mode = False
         self.is_loose = False
+        self.has_list_filters = any(source.rule.list_filter for source in sources)
         self.weight = sum(part.weight for part in self._parts)
 
     @classmethod
@@ -217,6 +223,7 @@ class Acl:
         union._parts = tuple(part for acl in acls for part in acl._parts)  # noqa: SLF001
         union._templated = union.unfilled = tuple(source for acl in acls for source in acl.unfilled)
         union._template_prefixes = tuple(prefix for acl in acls for prefix in acl._template_prefixes)  # noqa: SLF001
+        union.has_list_filters = any(acl.has_list_filters for acl in acls)
         union.weight = sum(acl.weight for acl in acls)
         return union
 
@@ -318,8 +325,10 @@ class Acl:
         if operation is Operation.LIST and path.endswith("/"):
             without_slash = self._wildcard_matches(path.removesuffix("/"))
             if self.is_loose:  # any match of `a/b` decides the list of `a/b/`, so `a/*` overrides `a/b/*`
-                preferred = without_slash
                 matches |= without_slash
+                preferred = without_slash
+                if self.has_list_filters:
+                    matches |= _with_specific_filter(preferred, matches)
             else:  # `a/+` matches `a/b`, so it also applies to listing `a/b/` if it has list or deny
                 matches |= {one: rules for one, rules in without_slash.items() if rules.capabilities & _ABOUT_LISTS}
         wild = sorted(matches.items(), key=lambda match: (match[0] in preferred, priority(match[0])), reverse=True)
@@ -406,6 +415,15 @@ def _check_wrapping(granted: MergedRules, wrap_s: int | None) -> str:
     if high and wrap_s > high:
         return f"the wrapping TTL is above the rule's maximum of {high} s"
     return ""
+
+
+def _with_specific_filter(
+    preferred: Mapping[str, MergedRules], matches: Mapping[str, MergedRules]
+) -> Mapping[str, MergedRules]:
+    """Give the patterns that Vault prefers for a list the filter of the most specific match, if that has one."""
+    if not preferred or not (filters := matches[max(matches, key=priority)].list_filters):
+        return preferred
+    return {pattern: replace(rules, list_filters=filters) for pattern, rules in preferred.items()}
 
 
 def _by_pattern(matches: Iterable[tuple[str, MergedRules]]) -> dict[str, MergedRules]:

@@ -110,6 +110,12 @@ class StoredPolicies:
             return acl.decide(access)
         return await self.ask(acl, acl.decide, access)
 
+    async def has_list_filters(self, txn: Transaction, token: AuthenticatedToken) -> bool:
+        """Return whether any rule of the token's policies has a list filter."""
+        if ROOT_POLICY in token.entry.policies:
+            return False
+        return (await self._union(txn, token.scope, token.policies)).has_list_filters
+
     async def decision_key(self, txn: Transaction, token: AuthenticatedToken) -> bytes:
         """Return a key that is equal for two tokens only if `decide` treats them alike on all paths outside
         `identity/`."""

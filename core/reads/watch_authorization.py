@@ -181,7 +181,18 @@ class WatchAuthorizer:
         route = admitted.route
         token = admitted.token
         new_target = self._bind_target(admitted)
-        return lambda: self.admission.context_of(RoutedRequest(request, new_target(), route, token))
+        is_filtered = admitted.is_filtered
+
+        def new_context() -> HandlerContext:
+            routed = RoutedRequest(request, new_target(), route, token)
+            context = self.admission.context_of(routed)
+            if not is_filtered:
+                return context
+            # The rule with the filter may be gone by now, and the watch may not have ended yet.
+            find = partial(self.admission.contexts.effects.evaluate_list_filter, routed)
+            return msgspec.structs.replace(context, find_list_filter=find)
+
+        return new_context
 
 
 async def _find_records(txn: Transaction, tables: TableEntries) -> dict[bytes, int]:

@@ -156,9 +156,17 @@ def _of_lists(acls: Mapping[str, Acl]) -> Iterator[Impact]:
         matching = {source.policy for rules in everything.decide(access).considered for source in rules.sources}
         for name, other in itertools.product(names, sorted(matching)):
             both = [acls[one] for one in {name, other}]
-            off, on = (_allows(Acl.union(both, vault_mode=mode), access) for mode in (False, True))
+            off, on = (_rank_list(Acl.union(both, vault_mode=mode), access) for mode in (False, True))
             if off != on:
-                yield Impact(name, "lists", on, f"list {path}", "" if other == name else other)
+                yield Impact(name, "lists", on > off, f"list {path}", "" if other == name else other)
+
+
+def _rank_list(acl: Acl, access: AccessRequest) -> int:
+    """Return 0 if a list is denied, 1 if it is filtered, and 2 if it is complete."""
+    decision = acl.decide(access)
+    if decision.deciding is None or decision.reason in NOT_GRANTING:
+        return 0
+    return 1 if decision.deciding.list_filters else 2
 
 
 def _of_templates(policies: Mapping[str, Sequence[Rule]]) -> Iterator[Impact]:

@@ -6,6 +6,7 @@ is therefore one that the caller could find with LIST requests, and is safe to r
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import NamedTuple
 
@@ -61,6 +62,8 @@ def walk_folder(
             return
         stored = f"meta/{folder}{subfolder}".removesuffix("/")
         shows = await find_filter(subfolder)
+        if shows is not None:
+            await asyncio.sleep(0)  # the caller gets no turn while all names are hidden
         head, slash, rest = after.partition("/")
         # A secret "a" and a folder "a/" share one position in storage order, and the secret comes first.
         is_resumed = head and (rest or not slash) and await view.list(f"{stored}/{head}", limit=1)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import itertools
 from typing import Any
 
 import pytest
@@ -18,7 +20,9 @@ from holdfast.core.plugin import FeatureLevel, Operation, Response
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.rules import read
 from holdfast.core.watch import Changed
+from holdfast.core.watch.subject import Visibility
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 READ = '"read"'
@@ -263,6 +267,67 @@ async def test_after_does_not_reveal_whether_hidden_entries_follow(path: str) ->
         assert pages[0] == pages[1]
 
 
+@pytest.mark.parametrize("folder", ["secret/metadata", "plain"])
+async def test_stored_name_lookup_finds_no_hidden_name(folder: str) -> None:
+    node = await KvNode().bootstrap()
+    for name in ("payroll", "team/payroll", "team/mine"):
+        await node.write(f"{folder.replace('metadata', 'data')}/{name}", {"data": {}})
+    token = await node.create_token(list_rule(f"{folder}/*"), rule(f"{folder}/team/mine", '"read", "list"'))
+    for name, stored in (("PAYROLL", ""), ("team/PAYROLL", ""), ("team/MINE", "team/mine")):
+        lookup = {"requests": [f"list {folder}/{name}"]}
+        assert await node.ask("read", "sys/internal/stored-name", lookup, token=token) == {"name": stored}
+
+
+async def test_azure_lists_filtered_versions_of_a_visible_key_in_any_case() -> None:
+    azure = await new_vault()
+    await azure.node.ask("update", "transit/keys/mine")
+    policy = list_rule("transit/versions/*") + rule("transit/versions/mine*", '"read", "list"')
+    policy += list_rule("transit/versions/mine/")
+    await azure.node.ask("update", "sys/policies/acl/app", {"policy": policy})
+    token = await azure.node.token_by("auth/token/create", {"policies": ["app"]})
+    assert len((await azure.ok("GET", "/keys/MINE/versions?api-version=7.6", token=token))["value"]) == 1
+
+
+async def test_vault_mode_keeps_the_filter_of_the_more_specific_pattern() -> None:
+    node = await KvNode().bootstrap()
+    for name in ("teams/hidden", "teams/mine", "top"):
+        await node.write(f"plain/{name}", {"a": "b"})
+    await node.write("sys/config/vault-mode", {"enabled": True})
+    token = await node.create_token(
+        rule("plain/*", '"list"'), list_rule("plain/teams/*"), rule("plain/teams/mine", READ)
+    )
+    assert await keys(node, "plain/teams", token) == ["mine"]
+    assert await keys(node, "plain", token, recursive=True) == ["teams/mine", "top"]
+
+
+async def test_vault_mode_preview_reports_a_list_that_becomes_filtered() -> None:
+    node = await KvNode().bootstrap()
+    await node.create_token(list_rule("plain/*"), rule("plain/open/*", '"list"'))
+    preview = await node.write("sys/config/vault-mode", {"enabled": True, "dry_run": True})
+    assert [(impact["policy"], impact["access"]) for impact in preview["policies"]] == [("policy-1", "narrows")]
+
+
+async def test_search_yields_between_small_folders_of_hidden_names(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await KvNode().bootstrap()
+    for folder, name in itertools.product(range(10), range(10)):
+        await node.write(f"plain/{folder}/{name}", {"a": "b"})
+    token = await node.create_token(list_rule("plain/*"))
+    checks = [0]
+    render = ListFilter.render
+
+    def count(*arguments: Any) -> str:
+        checks[-1] += 1
+        return render(*arguments)
+
+    monkeypatch.setattr(ListFilter, "render", count)
+    search = asyncio.create_task(node.ask("list", "plain", {"search": "1"}, token=token))
+    while not search.done():
+        checks.append(0)
+        await asyncio.sleep(0)
+    assert search.result()["matches"] == []
+    assert max(checks) <= 25
+
+
 async def test_attention_omits_hidden_entries() -> None:
     node = await KvNode().bootstrap()
     for name in "ab":
@@ -292,6 +357,24 @@ async def test_watch_stops_naming_entries_that_a_new_filter_hides() -> None:
             while not isinstance(message := await anext(watch), Changed):
                 pass
             assert message.what.path == "mine"
+
+
+async def test_watch_names_nothing_between_the_removal_of_its_rule_and_its_end() -> None:
+    node = await KvNode().bootstrap()
+    token = await node.create_token(list_rule("secret/metadata/*"))
+    access = await node.core.access(node.request("list", "secret/metadata", token=token))
+    await node.ask("delete", "sys/policies/acl/policy-1")
+    assert access.context is not None
+    assert await WatchedSecrets().visibility(access.context(), "hidden") is Visibility.HIDDEN
+
+
+async def test_token_without_filters_needs_one_evaluation_to_list(monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await KvNode().bootstrap()
+    await node.write("plain/a", {"a": "b"})
+    token = await node.create_token(rule("plain/*", '"list"'))
+    meter = WorkMeter(monkeypatch)
+    assert await keys(node, "plain", token) == ["a"]
+    assert meter.authorizations.total() == 1
 
 
 @pytest.mark.parametrize("path", ["plain", "auth/token/roles"])
