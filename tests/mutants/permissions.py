@@ -47,7 +47,9 @@ MUTANTS = (
     Mutant(
         "permissions_list_filter_is_skipped_by_folder_walks",
         "a search, or its cursor, names hidden secrets",
-        Edit("engines/kv/listing/folder_walk.py", "walk_folder", "await find_filter(subfolder)", "None"),
+        Edit(
+            "engines/kv/listing/folder_walk.py", "walk_folder", "shows = await find_filter(subfolder)", "shows = None"
+        ),
         (f"{_FILTERED_LISTS}::test_search_and_its_cursors",),
     ),
     Mutant(
