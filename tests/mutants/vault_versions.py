@@ -23,8 +23,8 @@ MUTANTS = (
         Edit(
             "common/migration/version_table.py",
             "absent_values",
-            "version.predates(field.since, field.backports)",
-            "True",
+            "field.before is not None and version.predates(field.since, field.backports)",
+            "field.before is not None",
         ),
         (f"{_TESTS}::test_ssh_role_signs_without_principals_only_if_the_source_does",),
     ),
