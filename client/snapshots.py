@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from io import BufferedReader
@@ -91,6 +92,7 @@ class Snapshots:
     channel: returns the connection to an address.
     clock: returns monotonic seconds.
     sleep: waits for the given number of seconds.
+    intercept: returns the context in which a streaming call runs.
     """
 
     def __init__(
@@ -101,12 +103,14 @@ class Snapshots:
         *,
         clock: Callable[[], float],
         sleep: Callable[[float], None],
+        intercept: Callable[[Call[Any]], AbstractContextManager[object]] = nullcontext,
     ) -> None:
         self._run = run
         self._state = state
         self._channel = channel
         self._clock = clock
         self._sleep = sleep
+        self._intercept = intercept
 
     def save(self, path: str | Path, *, replace: bool = False, progress: Progress = _no_progress) -> SavedSnapshot:
         """Save a snapshot of the cluster's current state to a new file. On failure, no file is left behind.
@@ -262,17 +266,18 @@ class Snapshots:
         )
 
     def _attempts(self, call: Call[Any], attempt: Callable[[str, tuple[tuple[str, str], ...]], Any]) -> Any:
-        session = self._state.begin(call, self._clock())
-        while True:
-            chosen = session.attempt(self._clock())
-            try:
-                result = attempt(chosen.address, chosen.metadata)
-            except grpc.RpcError as problem:
-                failure = cast("RpcFailure", problem)
-            else:
-                session.succeeded()
-                return result
-            self._sleep(session.failed(self._clock(), failure))
+        with self._intercept(call):
+            session = self._state.begin(call, self._clock())
+            while True:
+                chosen = session.attempt(self._clock())
+                try:
+                    result = attempt(chosen.address, chosen.metadata)
+                except grpc.RpcError as problem:
+                    failure = cast("RpcFailure", problem)
+                else:
+                    session.succeeded()
+                    return result
+                self._sleep(session.failed(self._clock(), failure))
 
 
 def _identity(response: Any) -> Any:

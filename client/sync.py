@@ -10,6 +10,7 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
 
@@ -115,7 +116,9 @@ class Client(ClientBase):
         """Snapshot save and restore."""
         from holdfast.client.snapshots import Snapshots
 
-        return Snapshots(self._execute, self._state, self._channel, clock=self._clock, sleep=self._sleep)
+        return Snapshots(
+            self._execute, self._state, self._channel, clock=self._clock, sleep=self._sleep, intercept=self._intercept
+        )
 
     def login_userpass(
         self, username: str, password: str, *, mount: str = "userpass", code: Code = ""
@@ -179,8 +182,13 @@ class Client(ClientBase):
         for channel in channels:
             channel.close()
 
+    def _intercept(self, call: Call[Any]) -> AbstractContextManager[object]:
+        """Return the context in which a call starts, whether it is unary, a transfer or a watch. For the CLI."""
+        return nullcontext(call)
+
     def _execute(self, call: Call[T]) -> T:
-        return self._run(call, self._state.begin(call, self._clock()))
+        with self._intercept(call):
+            return self._run(call, self._state.begin(call, self._clock()))
 
     def _run(self, call: Call[T], session: CallSession) -> T:
         while True:
@@ -205,7 +213,8 @@ class Client(ClientBase):
     def _watch(self, call: Call[KvEvent]) -> KvWatch:
         from holdfast.client.watch import KvWatch
 
-        return KvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep, sites=self._sites)
+        with self._intercept(call):
+            return KvWatch(self._state, call, self._stream, clock=self._clock, sleep=self._sleep, sites=self._sites)
 
     def _stream(self, call: Call[Any], attempt: Attempt) -> Any:
         """Start a server-streaming call."""

@@ -78,6 +78,7 @@ def agent(app: App, /, **flags: Any) -> int:
     """
     if click.get_current_context().invoked_subcommand:
         return 0
+    app.require_printable(click.get_current_context())
     require_unix("`holdfast agent`")
     return _run(app, _read_settings(flags["config"]), flags, "agent.log")
 

@@ -8,11 +8,13 @@ import json
 import shlex
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from typing import Any
 from urllib.parse import quote, urlencode
 
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call
+from holdfast.client.cli.sudo_paths import SUDO_PATHS
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
@@ -21,6 +23,7 @@ from holdfast.proto.v1 import logical_pb2
 
 _TOKEN = "$(holdfast print token)"  # noqa: S105  (what the shell puts it in place of)
 _VERBS = {"read": "GET", "list": "LIST", "write": "PUT", "patch": "PATCH", "delete": "DELETE"}
+_SNAPSHOT = "sys/storage/raft/snapshot"
 _CAPABILITIES = {"write": ("create", "update")}
 _OPERATIONS = {
     logical_pb2.OPERATION_READ: "read",
@@ -37,11 +40,28 @@ class ApiRequest:
 
     operation: read, list, write, patch or delete.
     data: the body, or the query parameters of a read.
+    is_upload: the body is a file instead.
     """
 
     operation: str
     path: str
     data: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    is_upload: bool = False
+
+    @property
+    def policy_path(self) -> str:
+        """The path that a policy's rules are matched with."""
+        return f"{self.path.strip('/')}/" if self.operation == "list" else self.path.strip("/")
+
+    @property
+    def is_privileged(self) -> bool:
+        """Whether the request needs sudo, if its engine is built in and at its default mount path."""
+        return any(
+            fnmatchcase(path, pattern)
+            for pattern, operations in SUDO_PATHS.items()
+            if self.operation in operations.split()
+            for path in (self.policy_path, self.path.strip("/"))
+        )
 
     def as_call(self) -> Call[LogicalResponse]:
         """Return the equivalent LogicalService call."""
@@ -58,6 +78,8 @@ class ApiRequest:
 
     def as_curl(self, config: ClientConfig) -> str:
         """Return the equivalent curl command. The token is not included: the shell substitutes it at run time."""
+        if self.is_upload:
+            raise LocalError("this command uploads a file, so it does not support -output-curl-string.")
         words = ["curl"]
         if self.operation != "read":
             words += ["-X", _VERBS[self.operation]]
@@ -89,9 +111,14 @@ class ApiRequest:
 
     def as_policy(self, *, sudo: bool) -> str:
         """Return the minimal policy rule that allows this request."""
-        path = f"{self.path.strip('/')}/" if self.operation == "list" else self.path.strip("/")
+        path = json.dumps(self.policy_path, ensure_ascii=False)
         capabilities = [*_CAPABILITIES.get(self.operation, (self.operation,)), *(["sudo"] if sudo else [])]
-        return f"path {json.dumps(path, ensure_ascii=False)} {{\n  capabilities = {json.dumps(capabilities)}\n}}"
+        return f"path {path} {{\n  capabilities = {json.dumps(capabilities)}\n}}"
+
+    def describe_access(self) -> str:
+        """Return the capabilities and the path that policies check, such as "read on secret/data/db"."""
+        capabilities = " or ".join(_CAPABILITIES.get(self.operation, (self.operation,)))
+        return f"{capabilities}{', with sudo,' if self.is_privileged else ''} on {self.policy_path}"
 
 
 def request_of(call: Call[Any]) -> ApiRequest:
@@ -103,6 +130,9 @@ def request_of(call: Call[Any]) -> ApiRequest:
         return ApiRequest(_OPERATIONS[sent.operation], sent.path, json_codec.loads(sent.data) if sent.data else {})
     if kind == "KvService" and method in _KV:
         return _KV[method](sent)
+    if method == "RestoreSnapshot":
+        is_forced = sent.options.force or sent.drill_options.force
+        return ApiRequest("write", f"{_SNAPSHOT}-force" if is_forced else _SNAPSHOT, is_upload=True)
     if (route := _OPERATOR_ROUTES.get(f"{kind}/{method}")) is not None:
         operation, path, parameters = route
         return ApiRequest(
@@ -171,6 +201,7 @@ _OPERATOR_ROUTES: dict[str, tuple[str, str, dict[str, str]]] = {
     "KeysService/Rotate": ("write", "sys/rotate", {}),
     "RaftService/ListPeers": ("read", "sys/storage/raft/configuration", {}),
     "RaftService/RemovePeer": ("write", "sys/storage/raft/remove-peer", {"server_id": "node_id"}),
+    "SnapshotService/SaveSnapshot": ("read", _SNAPSHOT, {}),
     "SysService/Health": ("read", "sys/health", {}),
     "SysService/Init": (
         "write",

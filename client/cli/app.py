@@ -19,7 +19,7 @@ from click.shell_completion import CompletionItem
 
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, ParsedData, decode_text, parse_data
-from holdfast.client.cli.errors import Declined, ReplacementOutput
+from holdfast.client.cli.errors import Declined, ReplacementOutput, RequestDenied
 from holdfast.client.cli.output import Format, raw, to_json, to_yaml
 from holdfast.client.cli.text import decode_document, decoded, input_line
 from holdfast.client.config import TOKEN_FILE_NAME, ClientConfig, lookup
@@ -95,14 +95,14 @@ class App:
 
     def quiet_client(self, **overrides: Any) -> Client:
         """Return a client that does not print warnings, for commands that send many requests."""
-        from holdfast.client.sync import Client
+        from holdfast.client.cli.command_client import QuietClient
 
         if self.shows_requests or self.config().wrap_ttl_s:
             raise LocalError(
                 "this command sends many requests, so it does not support -output-curl-string, -output-policy or"
                 " -wrap-ttl."
             )
-        return self._create_client(Client, overrides)
+        return self._create_client(QuietClient, overrides)
 
     @contextmanager
     def preparing(self, client: Client) -> Iterator[Client]:
@@ -113,15 +113,28 @@ class App:
         if not (self.shows_requests or self.config().wrap_ttl_s):
             yield client
             return
-        from holdfast.client.sync import Client
+        from holdfast.client.cli.command_client import QuietClient
 
-        with self._create_client(Client, {"wrap_ttl_s": 0}) as other:
+        with self._create_client(QuietClient, {"wrap_ttl_s": 0}) as other:
             yield other
 
     @property
     def shows_requests(self) -> bool:
         """Whether the request is printed instead of sent."""
         return bool(self.settings.get("output_curl") or self.settings.get("output_policy"))
+
+    @property
+    def shows_policy(self) -> bool:
+        """Whether the request is printed as a policy. -output-curl-string takes precedence."""
+        return self.shows_requests and not self.settings.get("output_curl")
+
+    def require_printable(self, context: click.Context) -> None:
+        """Raise LocalError if the request is to be printed, and the command does not support that."""
+        if self.shows_requests:
+            from holdfast.client.cli.printable import find_obstacle
+
+            if obstacle := find_obstacle(context, as_policy=self.shows_policy):
+                raise LocalError(f"{obstacle}. Nothing was done.")
 
     def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
         config = self.config(**overrides)
@@ -230,9 +243,10 @@ class App:
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask the user to confirm an irreversible action, unless `-yes` was given. Raises Declined.
 
-        There is no prompt without a terminal, so that scripts written for Vault run unchanged.
+        There is no prompt for a request that is only printed, nor without a terminal, so that scripts written for Vault
+        run unchanged.
         """
-        if yes or not self.interactive:
+        if yes or self.shows_requests or not self.interactive:
             return
         click.echo(f"{question} Type yes to continue: ", nl=False, err=True)
         if sys.stdin.readline().strip().lower() != "yes":
@@ -357,11 +371,20 @@ class _Common(click.Command):
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command, or print the request or the wrapping token that replaces its output."""
+        app = ctx.ensure_object(App)
+        if not isinstance(self, click.Group):
+            app.require_printable(ctx)
         try:
             return super().invoke(ctx)
         except ReplacementOutput as instead:
-            instead.show(ctx.ensure_object(App), str(ctx.params.get("field") or ""))
+            instead.show(app, str(ctx.params.get("field") or ""))
             return None
+        except RequestDenied as denial:
+            from holdfast.client.cli.printable import find_obstacle
+
+            if not isinstance(self, click.Group):
+                denial.can_print_policy = not find_obstacle(ctx, as_policy=True)
+            raise
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         own: list[tuple[str, str]] = []

@@ -17,13 +17,6 @@ EXIT_REMOTE = 2
 
 _NEXT_STEPS: tuple[tuple[type[HoldfastError], str], ...] = (
     (errors.Unauthenticated, "run `holdfast login`, or set HOLDFAST_TOKEN to a valid token"),
-    (
-        errors.PermissionDenied,
-        (
-            "add -output-policy to print the required policy, or run `holdfast policy why-denied` to see the"
-            " deciding rule"
-        ),
-    ),
     (errors.Uninitialized, "run `holdfast operator init` once, then `holdfast operator unseal` on each node"),
     (errors.Sealed, "run `holdfast operator unseal` on this node, or select another node with -address"),
     (
@@ -45,6 +38,20 @@ class Declined(LocalError):
     """The user declined a confirmation prompt, or could not be prompted."""
 
 
+class RequestDenied(errors.PermissionDenied):
+    """A denial by policies, with the access that the command asked for."""
+
+    access = ""
+    """The capabilities and the path. They are not part of the message, which never has a secret's name."""
+    can_print_policy = False
+    """Whether the command supports -output-policy."""
+
+
+def is_denied_by_policies(error: HoldfastError) -> bool:
+    """Return whether another policy would resolve an error."""
+    return isinstance(error, errors.PermissionDenied) and DENIED_BY_POLICIES.items() <= error.details.items()
+
+
 def exit_code(error: HoldfastError) -> int:
     """Return 1 for a local error, and 2 for an error from a node or the network."""
     return EXIT_LOCAL if isinstance(error, LocalError) else EXIT_REMOTE
@@ -56,8 +63,8 @@ def next_step(error: HoldfastError) -> str:
         return "if every request fails, run `holdfast operator inconsistency list` with -dr-operation-token"
     if LOGIN_METHOD in error.details:
         return ""
-    if isinstance(error, errors.PermissionDenied) and not DENIED_BY_POLICIES.items() <= error.details.items():
-        return ""
+    if isinstance(error, RequestDenied) and error.can_print_policy:
+        return "add -output-policy to print the required policy"
     step = next((step for cls, step in _NEXT_STEPS if isinstance(error, cls)), "")
     return "" if _is_shown(step, error) or _is_shown("`holdfast ", error) else step
 
@@ -85,8 +92,12 @@ def format_for_stderr(error: HoldfastError, chosen: Format) -> str:
             "field": error.field or None,
             "details": error.details,
         }
+        if isinstance(error, RequestDenied) and error.access:
+            facts["denied"] = error.access
         return to_json({"error": facts})
     lines = [f"Error: {plain(error.message)}"]
+    if isinstance(error, RequestDenied) and error.access:
+        lines.append(f"Denied: {plain(error.access)}")
     if nodes := describe_tried_nodes(error):
         lines.append(f"Tried: {plain(nodes)}.")
     if step := next_step(error):

@@ -42,6 +42,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("initialization with a seal", _CLIENTS),
         Change("preflight and rollback", _CLIENTS),
         Change("memory for clients", _CLIENTS),
+        Change("printed requests", _CLIENTS),
         Change("Azure attributes", _CLIENTS),
         Change(
             "external groups",

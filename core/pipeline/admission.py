@@ -74,8 +74,8 @@ _PUTS = (Operation.UPDATE, Operation.CREATE)
 _CACHEABLE = (CallKind.CLIENT, CallKind.HANDED_OVER, CallKind.FORWARDED_READ, CallKind.STREAM)
 
 _NOT_ALLOWED = (
-    "permission denied: the token's policies do not allow this request. Request a policy that does; sys/why-denied"
-    " shows which rule applied"
+    "permission denied: the token's policies do not allow this request. Ask an administrator for a policy that does;"
+    " sys/capabilities-self shows what the token may do at a path"
 )
 _GRANTED_IN_VAULT_MODE = (
     "The token has the capabilities that this path needs in Vault mode, which is off:"

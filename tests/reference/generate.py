@@ -1,4 +1,4 @@
-"""Writes the generated reference pages, and the snapshot import's table of parameters."""
+"""Writes the generated reference pages, and the client's tables of what the nodes declare."""
 
 from support.checkout import ROOT
 
@@ -10,6 +10,7 @@ from reference import (
     metrics,
     policy_routes,
     settings,
+    sudo_paths,
     vault_differences,
     vault_mode,
     vault_parameters,
@@ -17,6 +18,7 @@ from reference import (
 from reference.markdown import NOTICE
 
 FOLDER = ROOT / "docs/reference"
+SOURCE_TABLES = (import_parameters, sudo_paths)
 
 
 def generated_pages() -> dict[str, str]:
@@ -48,7 +50,8 @@ def main() -> None:
     for name, text in pages.items():
         (FOLDER / name).parent.mkdir(exist_ok=True)
         (FOLDER / name).write_text(text)
-    import_parameters.FILE.write_text(import_parameters.source())
+    for table in SOURCE_TABLES:
+        table.FILE.write_text(table.source())
 
 
 if __name__ == "__main__":

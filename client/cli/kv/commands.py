@@ -18,7 +18,14 @@ from holdfast.client.cli.kv.paths import (
     mount_and_path,
     warn_of_api_path,
 )
-from holdfast.client.cli.kv.writes import delete_plain, list_plain, patch_secret, put_plain, show_plain
+from holdfast.client.cli.kv.writes import (
+    delete_plain,
+    list_plain,
+    patch_secret,
+    put_plain,
+    show_plain,
+    show_rewrite_policy,
+)
 from holdfast.client.cli.output import pairs, section, table, timestamp
 from holdfast.client.cli.responses import envelope
 from holdfast.client.local_errors import LocalError
@@ -350,6 +357,8 @@ def rollback(app: App, path: str, version: int, mount: str, field: str) -> None:
       holdfast kv rollback -version=2 secret/myapp/db
     """
     with connect(app, mount, path, versioned=True) as (client, location), app.preparing(client) as reading:
+        if app.shows_policy:
+            show_rewrite_policy(location, "metadata", "data")
         name, where = location.name, location.mount
         current = reading.kv.get_metadata(name, mount=where).current_version
         earlier = reading.kv.get(name, version=version, mount=where)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.kv.paths import SecretLocation
 from holdfast.client.cli.output import pairs, section
-from holdfast.client.cli.responses import envelope
+from holdfast.client.cli.responses import RequestShown, envelope
 from holdfast.proto.errors import NotFound, PermissionDenied
 
 if TYPE_CHECKING:
@@ -86,10 +86,21 @@ def patch_secret(
     return _read_and_write(app, client, location, changes, cas)
 
 
+def show_rewrite_policy(location: SecretLocation, *read_routes: str) -> NoReturn:
+    """Print the policy of a command that reads a secret and writes it again. The caller may not have it yet."""
+    from holdfast.client.cli.api_requests import ApiRequest
+
+    requests = [ApiRequest("read", f"{location.mount}/{route}/{location.name}") for route in read_routes]
+    requests.append(ApiRequest("write", f"{location.mount}/data/{location.name}"))
+    raise RequestShown("\n\n".join(request.as_policy(sudo=False) for request in requests))
+
+
 def _read_and_write(
     app: App, client: Client, location: SecretLocation, changes: Mapping[str, Any], cas: int | None
 ) -> KvVersion:
     """Patch with a read and a check-and-set write. Raises Conflict after a concurrent write."""
+    if app.shows_policy:
+        show_rewrite_policy(location, "data")
     with app.preparing(client) as reading:
         secret = reading.kv.get(location.name, mount=location.mount)
     if secret.data is None:

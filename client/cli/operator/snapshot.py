@@ -133,11 +133,12 @@ def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy:
     info = inspect(file)
     meter = Meter("Restoring")
     with app.client() as client:
-        target = client.sys.seal_status()
-        if force and not (drill or target.drill) and target.cluster_id != info.metadata.cluster_id:
-            click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
-        if app.interactive and not yes:
-            _confirm(target.cluster_name, info, force=force)
+        if not app.shows_requests:
+            target = client.sys.seal_status()
+            if force and not (drill or target.drill) and target.cluster_id != info.metadata.cluster_id:
+                click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
+            if app.interactive and not yes:
+                _confirm(target.cluster_name, info, force=force)
         done = client.snapshots.restore(
             file, force=force, drill=drill, skip_safety_copy=skip_safety_copy, progress=meter.show
         )

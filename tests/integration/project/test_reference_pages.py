@@ -3,8 +3,8 @@
 import re
 
 import pytest
-from reference import import_parameters, metrics
-from reference.generate import generated_pages, stored_pages
+from reference import metrics
+from reference.generate import SOURCE_TABLES, generated_pages, stored_pages
 from support.checkout import ROOT
 
 
@@ -13,7 +13,8 @@ def test_the_generated_reference_is_current() -> None:
     expected, stored = generated_pages(), stored_pages()
     outdated = sorted(name for name in expected.keys() | stored.keys() if expected.get(name) != stored.get(name))
     assert not outdated, "run `make reference`"
-    assert import_parameters.FILE.read_text() == import_parameters.source(), "run `make reference`"
+    for table in SOURCE_TABLES:
+        assert table.FILE.read_text() == table.source(), "run `make reference`"
 
 
 def test_the_generator_finds_every_metric_that_released_nodes_expose() -> None:

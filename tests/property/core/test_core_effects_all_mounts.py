@@ -18,7 +18,7 @@ from support.node.leases import issue_lease, lease_node
 from holdfast.core.plugin import Operation, OperationSpec
 from holdfast.core.plugin.effects import Check, Effect, RouteEffect
 from holdfast.engines.pki import PkiEngine
-from holdfast.proto.errors import HoldfastError, InvalidArgument, PermissionDenied
+from holdfast.proto.errors import DENIED_BY_POLICIES, HoldfastError, InvalidArgument, PermissionDenied
 from holdfast.server.plugins import load
 
 ALL = '["create", "read", "update", "patch", "delete", "list", "sudo"]'
@@ -40,7 +40,8 @@ async def is_denied(node: CoreNode, policy: str, operation: str, path: str, data
     try:
         await node.ask(operation, path, data, token=token)
     except HoldfastError as error:
-        return isinstance(error, PermissionDenied) and ("the effect" in str(error) or "sys/why-denied" in str(error))
+        is_by_effect = isinstance(error, PermissionDenied) and "the effect" in str(error)
+        return is_by_effect or error.details == DENIED_BY_POLICIES
     return False
 
 

@@ -18,7 +18,7 @@ from holdfast.core.policy.effects import declared_effects
 from holdfast.core.policy.extensions import extension_of
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound, PermissionDenied
+from holdfast.proto.errors import DENIED_BY_POLICIES, FailedPrecondition, HoldfastError, NotFound, PermissionDenied
 
 ALL = "create read update patch delete list sudo"
 KEY = {"private_key": base64.b64encode(bytes(32)).decode()}
@@ -38,7 +38,8 @@ async def is_denied(node: CoreNode, token: str, operation: str, path: str, data:
     try:
         await node.ask(operation, path, data, token=token, **more)
     except HoldfastError as error:
-        return isinstance(error, PermissionDenied) and ("the effect" in str(error) or "sys/why-denied" in str(error))
+        is_by_effect = isinstance(error, PermissionDenied) and "the effect" in str(error)
+        return is_by_effect or error.details == DENIED_BY_POLICIES
     return False
 
 

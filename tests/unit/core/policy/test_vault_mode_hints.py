@@ -48,5 +48,5 @@ async def test_hint_predicts_the_result_in_vault_mode(policy, operation, path, d
     if is_lifted:
         await node.ask(operation, path, data, token=token)
     else:
-        with pytest.raises(PermissionDenied, match=r"which rule applied$"):
+        with pytest.raises(PermissionDenied, match=r"may do at a path$"):
             await node.ask(operation, path, data, token=token)
