@@ -13,6 +13,7 @@ Only reads made through the cache use it. It guarantees:
 - Concurrent reads of one secret share one request (single-flight). An error goes to all of them and is not cached.
 - At most `entries_max` secrets are cached, with LRU eviction.
 - The cache is cleared when the client's token changes, because the new token may have fewer permissions.
+- In a forked child, a `CachedKv` starts empty and runs its own watches.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ from holdfast.client.aio import AsyncClient
 from holdfast.client.cache_entries import Entries, Key, own
 from holdfast.client.cache_watchers import TaskWatcher, ThreadWatcher
 from holdfast.client.results import KvSecret
-from holdfast.client.sync import Client
+from holdfast.client.sync import FORK_HANDLERS, Client
 from holdfast.common.clock import elapsed_s
 from holdfast.proto.errors import Cancelled, Overloaded, Unavailable
 
@@ -82,10 +83,25 @@ class CachedKv:
         self._entries = Entries(max_age_s, stale_if_unavailable_s, entries_max)
         self._flights: dict[tuple[Key, int], Future[KvSecret]] = {}
         self.counts = Counts()
-        self._watcher = None
+        self._watcher: ThreadWatcher | None = None
         if watch and hasattr(client.kv, "watch"):  # a test double may lack `watch`
-            self._watcher = ThreadWatcher(client.kv, self._entries, self._lock, clock)
-            weakref.finalize(self, self._watcher.close)
+            self._create_watcher()
+        FORK_HANDLERS[self] = CachedKv._reset_after_fork
+
+    def _create_watcher(self) -> None:
+        self._watcher = ThreadWatcher(self._client.kv, self._entries, self._lock, self._clock)
+        self._close_watcher = weakref.finalize(self, self._watcher.close)
+
+    def _reset_after_fork(self) -> None:
+        """Replace what the parent's threads own. Its watches are not closed, because it shares their sockets."""
+        inherited = self._entries
+        self._lock = threading.Lock()
+        self._entries = Entries(inherited.max_age_s, inherited.stale_if_unavailable_s, inherited.entries_max)
+        self._flights = {}
+        is_watching = self._watcher is not None and self._close_watcher.detach() is not None
+        self._watcher = None
+        if is_watching:
+            self._create_watcher()
 
     def __repr__(self) -> str:
         return f"<CachedKv {self.counts}>"
@@ -99,7 +115,7 @@ class CachedKv:
     def close(self) -> None:
         """Stop watching. The cache keeps working, and its entries expire by age."""
         if self._watcher is not None:
-            self._watcher.close()
+            self._close_watcher()
 
     def _check_token(self) -> None:
         """Clear the cache if the client's token changed. The caller must hold the lock."""

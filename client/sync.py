@@ -7,8 +7,10 @@ with Client() as client:  # settings from HOLDFAST_ADDR, HOLDFAST_TOKEN, HOLDFAS
 
 from __future__ import annotations
 
+import os
 import threading
 import time
+import weakref
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from functools import cached_property
@@ -36,6 +38,18 @@ if TYPE_CHECKING:
     from holdfast.client.watch import KvWatch
 
 T = TypeVar("T")
+
+FORK_HANDLERS: weakref.WeakKeyDictionary[Any, Callable[[Any], None]] = weakref.WeakKeyDictionary()
+"""Maps each live object to the function that resets it in a forked child. `os` cannot unregister a handler."""
+
+
+def _run_fork_handlers() -> None:
+    for owner, reset in list(FORK_HANDLERS.items()):
+        reset(owner)
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_run_fork_handlers)
 
 
 class Client(ClientBase):
@@ -74,6 +88,15 @@ class Client(ClientBase):
             self._sites = checker.SiteChecker(self._state, self._run, clock)
         self.kv = Kv(self._execute, self._watch)
         self.logical = Logical(self._execute)
+        self._inherited_channels: list[grpc.Channel] = []
+        """The parent process's channels. They are never used, closed or freed, because it shares their sockets."""
+        FORK_HANDLERS[self] = Client._reset_after_fork
+
+    def _reset_after_fork(self) -> None:
+        self._lock = threading.Lock()
+        self._inherited_channels += self._channels.values()
+        self._channels = {}
+        self._methods = {}
 
     def __enter__(self) -> Self:
         return self
