@@ -213,6 +213,37 @@ def test_sql_statement_may_span_lines(ui: Ui, api: Api) -> None:
 
 
 @pytest.mark.exhaustive
+def test_denied_list_does_not_claim_that_engine_is_unusable(ui: Ui, api: Api) -> None:
+    api.write("sys/mounts/use-pki", {"type": "pki"})
+    api.write("sys/mounts/use-transit", {"type": "transit"})
+    api.write("use-pki/root/generate/internal", {"common_name": "Example Root", "key_type": "ec", "ttl": "720h"})
+    api.write("use-pki/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    api.write("use-transit/keys/app", {})
+    rules = [
+        f'path "{path}" {{ capabilities = ["update"] }}' for path in ("use-pki/issue/web", "use-transit/encrypt/app")
+    ]
+    token = api.create_token("engine-user", " ".join(rules))
+    page = ui.open("/certificates?mount=use-pki", token=token)
+    ui.expect_text("You cannot list the certificates")
+    ui.expect_text("The request to list use-pki/certs")
+    ui.click("Issue")
+    ui.fill("Role", "web")
+    ui.fill("Common name", "shop.example.com")
+    ui.click("Issue")
+    expect(page.get_by_role("button", name="Reveal Private key")).to_be_visible()
+    ui.open("/transit?mount=use-transit", token=token)
+    ui.expect_text("You cannot list the keys")
+    ui.fill("Open by name", "app")
+    ui.click("Open")
+    ui.expect_text("You cannot read this key's settings")
+    ui.fill("Plaintext", "order")
+    ui.click("Encrypt the plaintext")
+    ui.expect_text("vault:v1:")
+    api.send("DELETE", "sys/mounts/use-pki")
+    api.send("DELETE", "sys/mounts/use-transit")
+
+
+@pytest.mark.exhaustive
 def test_user_is_editable_without_list_capability(ui: Ui, api: Api) -> None:
     api.write("sys/auth/staff", {"type": "userpass"})
     api.write("auth/staff/users/ann", {"password": "first", "token_policies": "a"})

@@ -417,6 +417,31 @@ def test_single_path_policy_opens_secret(ui: Ui, api: Api) -> None:
     assert get(api, "narrow/dropbox") == {"key": "replaced"}
 
 
+def spellings(path: str) -> list[object]:
+    """Return rule patterns that grant the same path in the mount `apps`. CI runs the first."""
+    others = (f"apps/metadata/{path}", f"+/metadata/{path}", f"+/+/{path}")
+    return [f"apps/+/{path}", *(pytest.param(pattern, marks=pytest.mark.exhaustive) for pattern in others)]
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("pattern", spellings("plus/thimble"))
+def test_granted_secret_is_offered(ui: Ui, api: Api, pattern: str) -> None:
+    token = api.create_token("plus", f'path "{pattern}" {{ capabilities = ["read"] }}')
+    page = ui.open("/secrets/apps/", token=token)
+    expect(page.locator(".open-path a")).to_have_text(["plus/thimble"])
+
+
+@pytest.mark.parametrize("pattern", spellings("plus/*"))
+def test_granted_folder_is_offered_and_searched(ui: Ui, api: Api, pattern: str) -> None:
+    put(api, "plus/thimble", pin="1357")
+    token = api.create_token("plus", f'path "{pattern}" {{ capabilities = ["read", "list"] }}')
+    page = ui.open("/secrets/apps/", token=token)
+    expect(page.locator(".open-path a")).to_have_text(["plus/"])
+    page.keyboard.press("Control+k")
+    page.keyboard.type("thimble")
+    expect(page.get_by_role("option", name="apps/plus/thimble")).to_be_visible()
+
+
 def test_share_link_opens_once_without_login(ui: Ui, api: Api) -> None:
     put(api, "shared", pin="2468")
     page = ui.open("/secrets/apps/shared")

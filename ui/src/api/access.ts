@@ -5,9 +5,11 @@ import { api } from "./client";
 import { type Capability, useCapabilities, useQuery } from "./query";
 
 export interface Grant {
-  /** Relative to the selected namespace. For a glob, the text before its first wildcard. */
+  /** Relative to the selected namespace. A glob lacks its final `*`, and may have `+` segments. */
   path: string;
   glob: boolean;
+  /** The pattern has a `+` segment. The server then reports it as a glob, whether or not it ends in `*`. */
+  mayBeExact?: boolean;
   /** Undefined if every capability may be granted. */
   capabilities?: string[];
 }
@@ -30,17 +32,37 @@ export async function readGrants(signal: AbortSignal): Promise<Grant[]> {
   if (!acl || acl.root) return EVERYTHING;
   const namespace = currentNamespace() && `${currentNamespace()}/`;
   const select = (rules: ResultantAcl["exact_paths"], glob: boolean): Grant[] =>
-    Object.entries(rules ?? {}).flatMap(([pattern, { capabilities }]) => {
-      const path = glob ? pattern.replace(/(^|\/)\+(\/.*)?$/, "$1") : pattern;
+    Object.entries(rules ?? {}).flatMap(([pattern, { capabilities }]): Grant[] => {
+      const path = fillWildcards(pattern, namespace);
       if (capabilities.includes("deny")) return [];
-      if (path.startsWith(namespace)) return [{ path: path.slice(namespace.length), glob, capabilities }];
+      const mayBeExact = pattern.split("/").includes("+");
+      if (path.startsWith(namespace)) return [{ path: path.slice(namespace.length), glob, mayBeExact, capabilities }];
       return glob && namespace.startsWith(path) ? [{ path: "", glob, capabilities }] : [];
     });
   return [...select(acl.exact_paths, false), ...select(acl.glob_paths, true)];
 }
 
+/** Replace each `+` segment of a pattern with the segment that a path has in its place, if any. */
+function fillWildcards(pattern: string, path: string): string {
+  const segments = path.split("/");
+  return pattern
+    .split("/")
+    .map((segment, index) => (segment === "+" && segments[index]) || segment)
+    .join("/");
+}
+
+/** Return the grants as they apply under a prefix. Each path ends before the first `+` that the prefix leaves open. */
+export function resolveGrants(grants: Grant[], prefix: string): Grant[] {
+  return grants.map((grant) => ({
+    ...grant,
+    path: fillWildcards(grant.path, prefix).replace(/(^|\/)\+(\/.*)?$/, "$1"),
+  }));
+}
+
 export function grantsAnythingUnder(grants: Grant[], prefix: string): boolean {
-  return grants.some(({ path, glob }) => `${path}/`.startsWith(prefix) || (glob && prefix.startsWith(path)));
+  return resolveGrants(grants, prefix).some(
+    ({ path, glob }) => `${path}/`.startsWith(prefix) || (glob && prefix.startsWith(path)),
+  );
 }
 
 /** Return a function that tells whether a rule under a prefix grants what an action needs. It is true while unknown. */

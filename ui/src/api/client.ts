@@ -11,6 +11,9 @@ const TIMEOUT_MS = 60_000;
 const REPEATED_PHRASE = /^([^:]+): (?=\1)/;
 
 export class ApiError extends Error {
+  /** The capability that the failed request uses, if it is known. */
+  capability?: string;
+
   /** `status` is 0 if the node did not respond. `body` is the parsed response, if any. */
   constructor(
     readonly status: number,
@@ -210,10 +213,18 @@ function warningsOf(response: Response): JsonObject {
   return warnings.length ? { warnings } : {};
 }
 
+const CAPABILITIES: Record<string, string> = {
+  GET: "read",
+  POST: "create or update",
+  PATCH: "patch",
+  DELETE: "delete",
+};
+
 async function requestOnce<T>(method: string, path: string, options: Options): Promise<T> {
   const response = await send(method, path, options);
   if (!response.ok) {
     const error = await errorOf(response, path);
+    error.capability = options.query?.list ? "list" : CAPABILITIES[method];
     if (options.token === undefined) lastFailure.set(error);
     throw error;
   }

@@ -38,15 +38,16 @@ export function Empty({ title, icon = Inbox, children, action }: EmptyProps) {
   );
 }
 
-export function Denied({ error }: { error: unknown }) {
+export function Denied({ error, title, advice }: { error: unknown; title?: string; advice?: string }) {
   return (
-    <Empty icon={ShieldX} title="You do not have access">
+    <Empty icon={ShieldX} title={title ?? "You do not have access"}>
       {error instanceof ApiError && error.path && (
         <p>
-          The request for <code>{error.path}</code> was denied.
+          The request {error.capability ? `to ${error.capability}` : "for"} <code>{error.path}</code> was denied.
         </p>
       )}
       <p>{messageOf(error)}</p>
+      {advice && <p>{advice}</p>}
     </Empty>
   );
 }
@@ -67,9 +68,17 @@ export function ErrorState({ error, retry }: { error: unknown; retry?: () => voi
   );
 }
 
+interface AsyncProps<T> {
+  query: QueryState<T>;
+  /** Replaces the general denial on a screen whose actions work without the data. */
+  denied?: { title: string; advice: string };
+  children: (data: T) => ComponentChildren;
+}
+
 /** Render a query's data, or its loading, denied or error state. Data whose reload failed is marked as outdated. */
-export function Async<T>({ query, children }: { query: QueryState<T>; children: (data: T) => ComponentChildren }) {
+export function Async<T>({ query, denied, children }: AsyncProps<T>) {
   const { data, error } = query;
+  if (denied && isDenied(error)) return <Denied error={error} {...denied} />;
   if (error && (data === undefined || isDenied(error) || isNotFound(error))) {
     return <ErrorState error={error} retry={query.reload} />;
   }

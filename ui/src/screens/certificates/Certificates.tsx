@@ -147,7 +147,10 @@ function CertificateList({ mount }: { mount: string }) {
         <LoadMore onLoad={pages.loadMore}>
           The counts and the order cover only the {formatCount(all.length, "certificate")} loaded so far.
         </LoadMore>
-        <Async query={pages}>
+        <Async
+          query={pages}
+          denied={{ title: "You cannot list the certificates", advice: "Issuing one does not require the list." }}
+        >
           {() => (
             <Table
               key={view + filter}

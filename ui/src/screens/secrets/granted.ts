@@ -1,15 +1,17 @@
 /** Finds the parts of a mount that a narrow policy opens. */
-import { type Grant, readGrants } from "../../api/access";
+import { type Grant, readGrants, resolveGrants } from "../../api/access";
 import { useCapabilities, useQuery } from "../../api/query";
 import { apiPath, type Item, isFolder, type Mount, parentOf } from "./kv";
 
 /** Return the paths below a folder, relative to it, that the token's policies name. */
 export function grantedPaths(folder: Item, grants: Grant[]): string[] {
-  const paths = grants.flatMap(({ path, glob }) =>
-    [apiPath(folder, "data"), apiPath(folder, "metadata")]
-      .filter((prefix) => path.startsWith(prefix))
-      .map((prefix) => path.slice(prefix.length))
-      .map((below) => (glob && !isFolder(below) ? parentOf(below) : below)),
+  const paths = [apiPath(folder, "data"), apiPath(folder, "metadata")].flatMap((prefix) =>
+    resolveGrants(grants, prefix)
+      .filter(({ path }) => path.startsWith(prefix))
+      .map(({ path, glob, mayBeExact }) => {
+        const below = path.slice(prefix.length);
+        return glob && !mayBeExact && !isFolder(below) ? parentOf(below) : below;
+      }),
   );
   return [...new Set(paths)].filter((path) => path && !paths.includes(`${path}/`)).sort();
 }
@@ -18,7 +20,8 @@ export function grantedPaths(folder: Item, grants: Grant[]): string[] {
 export function searchRoots(mount: Mount, grants: Grant[]): Item[] {
   const root = { mount, path: "" };
   const listPath = apiPath(root, "metadata");
-  if (grants.some(({ path, glob }) => (glob ? listPath.startsWith(path) : [path, `${path}/`].includes(listPath))))
+  const resolved = resolveGrants(grants, listPath);
+  if (resolved.some(({ path, glob }) => (glob ? listPath.startsWith(path) : [path, `${path}/`].includes(listPath))))
     return [root];
   const folders = grantedPaths(root, grants).filter(isFolder);
   return folders
@@ -30,7 +33,7 @@ export function searchRoots(mount: Mount, grants: Grant[]): Item[] {
 export function useCanRemoveBelow(folder: Item): boolean {
   const prefix = apiPath(folder, "metadata");
   const canRemoveAny = useCapabilities([`${prefix}*`])(`${prefix}*`, "delete");
-  const grants = useQuery(readGrants, []).data ?? [];
+  const grants = resolveGrants(useQuery(readGrants, []).data ?? [], prefix);
   return (
     canRemoveAny || grants.some(({ path, capabilities }) => path.startsWith(prefix) && capabilities?.includes("delete"))
   );

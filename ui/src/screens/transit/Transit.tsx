@@ -78,7 +78,7 @@ function KeyList({ mount }: { mount: string }) {
         </AllowedUnder>
       </div>
       <Card flush>
-        <Async query={keys}>
+        <Async query={keys} denied={{ title: "You cannot list the keys", advice: "To use a key, open it by name." }}>
           {(data) => (
             <Table
               key={filter}
@@ -183,7 +183,10 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
         </LinkButton>
       </div>
       <Card title={name} actions={actions}>
-        <Async query={stored}>
+        <Async
+          query={stored}
+          denied={{ title: "You cannot read this key's settings", advice: "Using the key does not require them." }}
+        >
           {(data) => (
             <Details
               items={[
