@@ -64,7 +64,7 @@ def _search_once(connection: Any, search: Callable[..., Any], **options: Any) ->
 
 def _search_in_pages(connection: Any, search: Callable[..., Any], page_size: int) -> list[Mapping[str, Any]]:
     """Return all entries. Pages are requested only if one response cannot hold them, as a server may forbid paging."""
-    from ldap3.core.exceptions import LDAPAdminLimitExceededResult
+    from holdfast.core.plugin.helpers.ldap_library import LDAPAdminLimitExceededResult
 
     with suppress(FailedPrecondition, LDAPAdminLimitExceededResult):
         return _search_once(connection, search)
@@ -86,7 +86,7 @@ def _search_in_pages(connection: Any, search: Callable[..., Any], page_size: int
 
 def token_groups(connection: Any, dn: str) -> list[str]:
     """Return the DNs of an Active Directory user's security groups, including nested groups and the primary group."""
-    from ldap3.utils.conv import escape_bytes
+    from holdfast.core.plugin.helpers.ldap_library import escape_bytes
 
     connection.search(dn, "(objectClass=*)", "BASE", attributes=["tokenGroups"])
     sids = [sid for entry in _entries(connection) for sid in _all_values(connection, entry, "tokenGroups")]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
@@ -231,16 +232,16 @@ def _query_with_failover(
     directory: Directory, name: str, password: str | None, *, alias_only: bool = False
 ) -> Person | None:
     """Query the servers in order until one responds. password: None to skip the user's bind."""
-    ldap3 = _import_ldap3()
+    library = _import_library()
     insecure.enforce(directory.risks())
     urls = directory.preferred_urls()
     failure: Unavailable | None = None
     for number, url in enumerate(urls, 1):
         try:
-            return _query_server(ldap3, directory, url, name, password, alias_only=alias_only)
+            return _query_server(library, directory, url, name, password, alias_only=alias_only)
         except _BindRejected:
             raise Rejected("the LDAP server rejected binddn and bindpass: update the configuration") from None
-        except (ldap3.core.exceptions.LDAPException, OSError) as error:
+        except (library.LDAPException, OSError) as error:
             if failure is None or isinstance(failure, Unreachable):  # one server's outage hides no other's rejection
                 failure = translate_failure(error)
             if number == len(urls):
@@ -249,37 +250,37 @@ def _query_with_failover(
 
 
 def _query_server(
-    ldap3: Any, directory: Directory, url: str, typed_name: str, password: str | None, *, alias_only: bool
+    library: Any, directory: Directory, url: str, typed_name: str, password: str | None, *, alias_only: bool
 ) -> Person | None:
     name = typed_name.lower()
     with _connected(directory, url) as connection:
         entry = None
         if directory.searches:
-            _search_as(ldap3, connection, directory)
-            entry = _find(ldap3, connection, directory, name)
+            _search_as(library, connection, directory)
+            entry = _find(library, connection, directory, name)
             if entry is None:
                 return None
             if alias_only:
-                return _identify(ldap3, connection, directory, name, entry)
+                return _identify(library, connection, directory, name, entry)
             dn = entry.dn
         elif directory.upndomain:
             dn = f"{name}@{directory.upndomain}"
         else:
-            dn = f"{directory.userattr}={_in_dn(ldap3, name)},{directory.userdn}"
+            dn = f"{directory.userattr}={_in_dn(library, name)},{directory.userdn}"
         try:
             if password is not None:
-                _bind(ldap3, connection, dn, password)
-        except tuple(getattr(ldap3.core.exceptions, f"LDAP{name}Result") for name in _NO):
+                _bind(library, connection, dn, password)
+        except tuple(getattr(library, f"LDAP{name}Result") for name in _NO):
             return None
         if directory.has_account:  # the user may lack permission to search for groups
-            _search_as(ldap3, connection, directory)
+            _search_as(library, connection, directory)
         if entry is None and directory.upndomain and directory.userdn:
-            entry = _find(ldap3, connection, directory, name)
+            entry = _find(library, connection, directory, name)
             if entry is None:
                 return None
         if entry is None:  # the name is part of the DN, so no other name leads to this entry
-            return Person(dn, _groups(ldap3, connection, directory, [name, typed_name], dn))
-        return _describe(ldap3, connection, directory, name, entry)
+            return Person(dn, _groups(library, connection, directory, [name, typed_name], dn))
+        return _describe(library, connection, directory, name, entry)
 
 
 def _connected(directory: Directory, url: str, *, read_only: bool = True) -> AbstractContextManager[Any]:
@@ -294,28 +295,27 @@ def try_directory(directory: Directory, until: Deadline) -> None:
 
 def set_bind_password(directory: Directory, until: Deadline) -> None:
     """Change the search account's password to `next_bindpass`, and verify it. Raises NothingDone or Unavailable."""
-    ldap3 = _import_ldap3()
+    library = _import_library()
     failure: Unavailable = NotAttempted("the LDAP server cannot be reached: url is empty")
-    errors = ldap3.core.exceptions
     for url in directory.preferred_urls():
         is_sent = False
         try:
             with _connected(directory, url, read_only=False) as connection:
-                if _search_as(ldap3, connection, directory) == directory.next_bindpass:
+                if _search_as(library, connection, directory) == directory.next_bindpass:
                     return  # an earlier attempt has set it
                 until.remaining_s()
-                is_sent, change = True, [(ldap3.MODIFY_REPLACE, [directory.next_bindpass.encode()])]
+                is_sent, change = True, [(library.MODIFY_REPLACE, [directory.next_bindpass.encode()])]
                 try:
                     connection.modify(directory.binddn, {"userPassword": change})
-                except (errors.LDAPInsufficientAccessRightsResult, errors.LDAPConstraintViolationResult):
+                except (library.LDAPInsufficientAccessRightsResult, library.LDAPConstraintViolationResult):
                     message = "the LDAP server rejected the change: check password_policy and the rights of binddn"
                     raise NothingDone(FailedPrecondition(message)) from None
                 # Active Directory may store userPassword as an ordinary attribute, and keep the old password.
-                _bind(ldap3, connection, directory.binddn, directory.next_bindpass)
+                _bind(library, connection, directory.binddn, directory.next_bindpass)
                 return
         except _BindRejected:
             raise NothingDone(FailedPrecondition("the LDAP server rejected binddn and bindpass")) from None
-        except (errors.LDAPException, OSError) as error:
+        except (library.LDAPException, OSError) as error:
             failure = translate_failure(error)
             if is_sent:
                 reason = describe_failure(error)
@@ -323,33 +323,31 @@ def set_bind_password(directory: Directory, until: Deadline) -> None:
     raise NothingDone(failure)
 
 
-def _import_ldap3() -> Any:
+def _import_library() -> Any:
     try:
-        import ldap3
-        import ldap3.core.exceptions
+        return importlib.import_module("holdfast.core.plugin.helpers.ldap_library")
     except ImportError:
         raise NotAttempted(
             "LDAP logins need an optional library: pip install 'holdfast-secrets[ldap]' on every node"
         ) from None
-    return ldap3
 
 
 class _BindRejected(Exception):
     """The LDAP server rejected the search account."""
 
 
-def _bind(ldap3: Any, connection: Any, dn: str, password: str) -> None:
+def _bind(library: Any, connection: Any, dn: str, password: str) -> None:
     """Bind, anonymously if `dn` is empty. The password is passed as bytes, because ldap3 would normalize a string."""
     connection.user, connection.password = dn or None, password.encode() or None
-    connection.rebind(authentication=ldap3.SIMPLE if dn else ldap3.ANONYMOUS)
+    connection.rebind(authentication=library.SIMPLE if dn else library.ANONYMOUS)
 
 
-def _search_as(ldap3: Any, connection: Any, directory: Directory) -> str:
+def _search_as(library: Any, connection: Any, directory: Directory) -> str:
     """Bind as the search account, or anonymously if there is none, and return the password that worked."""
     dn = directory.binddn if directory.has_account else ""
     for password in filter(None, (directory.bindpass, directory.next_bindpass)) if dn else ("",):
-        with suppress(ldap3.core.exceptions.LDAPInvalidCredentialsResult):
-            _bind(ldap3, connection, dn, password)
+        with suppress(library.LDAPInvalidCredentialsResult):
+            _bind(library, connection, dn, password)
             return password
     raise _BindRejected
 
@@ -396,39 +394,39 @@ def _name_patterns(directory: Directory) -> list[tuple[str, re.Pattern[str]]]:
     ]
 
 
-def _find(ldap3: Any, connection: Any, directory: Directory, name: str) -> _Entry | None:
+def _find(library: Any, connection: Any, directory: Directory, name: str) -> _Entry | None:
     """Return the entry of a user name, or None unless there is exactly one."""
     names = (attribute for attribute, _ in _name_patterns(directory))
     attributes = sorted({directory.alias_attribute, *names, *ldap_account.STATE_ATTRIBUTES})
     for template, suffix in _user_filters(directory):
-        search_filter = _filled(ldap3, template, UserAttr=_user_attribute(directory), Username=name + suffix)
-        if entries := _search(connection, directory, directory.userdn, search_filter, ldap3.SUBTREE, attributes):
+        search_filter = _filled(library, template, UserAttr=_user_attribute(directory), Username=name + suffix)
+        if entries := _search(connection, directory, directory.userdn, search_filter, library.SUBTREE, attributes):
             if len(entries) > 1:
                 return None
-            if directory.binds_by_upn and not _admits_bound_user(ldap3, connection, directory, name, entries[0]):
+            if directory.binds_by_upn and not _admits_bound_user(library, connection, directory, name, entries[0]):
                 return None
             return entries[0]
     return None
 
 
-def _admits_bound_user(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> bool:
+def _admits_bound_user(library: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> bool:
     """Whether an entry is the account that binds as NAME@DOMAIN, and userfilter matches it under one of its names."""
 
     def matches(base: str, scope: Any, template: str, username: str) -> list[_Entry]:
-        search_filter = _filled(ldap3, template, UserAttr=_user_attribute(directory), Username=username)
-        return _search(connection, directory, base, search_filter, scope, [ldap3.NO_ATTRIBUTES])
+        search_filter = _filled(library, template, UserAttr=_user_attribute(directory), Username=username)
+        return _search(connection, directory, base, search_filter, scope, [library.NO_ATTRIBUTES])
 
     principal = f"{name}@{directory.upndomain}"
     account_names = entry.attributes.get(_SAM, ())
     if account_names and principal.lower() not in map(str.lower, entry.attributes.get(_UPN, ())):
         # Active Directory binds the account with this principal name first, even if it is outside userdn.
         domain = ldap_groups.domain_of(entry.dn) or directory.userdn
-        if any(owner.dn != entry.dn for owner in matches(domain, ldap3.SUBTREE, USERS, principal)):
+        if any(owner.dn != entry.dn for owner in matches(domain, library.SUBTREE, USERS, principal)):
             return False
     if not directory.has_custom_filter:
         return True
     usernames = dict.fromkeys((principal, name, *account_names))
-    return any(matches(entry.dn, ldap3.BASE, directory.userfilter, username) for username in usernames)
+    return any(matches(entry.dn, library.BASE, directory.userfilter, username) for username in usernames)
 
 
 def _alias_suffix(directory: Directory) -> str:
@@ -436,40 +434,40 @@ def _alias_suffix(directory: Directory) -> str:
     return "" if directory.alias_attribute == directory.userattr.lower() else f"@{directory.upndomain}".lower()
 
 
-def _belongs_to_another(ldap3: Any, connection: Any, directory: Directory, alias: str, dn: str) -> bool:
+def _belongs_to_another(library: Any, connection: Any, directory: Directory, alias: str, dn: str) -> bool:
     """Whether an entry other than `dn` has this canonical name."""
     values = sorted({alias, alias.lower(), alias + _alias_suffix(directory)})
-    tests = "".join(f"({directory.alias_attribute}={ldap3.utils.conv.escape_filter_chars(value)})" for value in values)
-    entries = _search(connection, directory, directory.userdn, f"(|{tests})", ldap3.SUBTREE, [ldap3.NO_ATTRIBUTES])
+    tests = "".join(f"({directory.alias_attribute}={library.escape_filter_chars(value)})" for value in values)
+    entries = _search(connection, directory, directory.userdn, f"(|{tests})", library.SUBTREE, [library.NO_ATTRIBUTES])
     return any(entry.dn != dn for entry in entries)
 
 
-def _identify(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
+def _identify(library: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
     """Return a `Person` that holds only the LDAP entry's canonical user name, or why it has no usable one."""
     alias = ldap_account.canonical_value(entry.dn, directory.alias_attribute, entry.attributes)
     if (suffix := _alias_suffix(directory)) and alias.lower().endswith(suffix):
         alias = alias[: -len(suffix)]
     if not alias and directory.has_custom_filter:
         return Person(entry.dn, (), problem="the entry has no readable value of userattr")
-    if alias and alias.lower() != name and _belongs_to_another(ldap3, connection, directory, alias, entry.dn):
+    if alias and alias.lower() != name and _belongs_to_another(library, connection, directory, alias, entry.dn):
         return Person(entry.dn, (), problem="another entry has the same value of userattr: choose a unique attribute")
     return Person(entry.dn, (), alias=alias)
 
 
-def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
+def _describe(library: Any, connection: Any, directory: Directory, name: str, entry: _Entry) -> Person:
     """Return a user's names, groups and account status. The result is the same for each of the user's names."""
-    person = _identify(ldap3, connection, directory, name, entry)
+    person = _identify(library, connection, directory, name, entry)
 
     def is_own(candidate: str) -> bool:
         """Return whether a user name belongs to this LDAP entry and not to another user.
 
         Users may be able to edit an attribute such as mail: its value must not give them another user's name.
         """
-        candidate_entry = entry if candidate == name else _find(ldap3, connection, directory, candidate)
+        candidate_entry = entry if candidate == name else _find(library, connection, directory, candidate)
         if candidate_entry is None or candidate_entry.dn != entry.dn:
             return False
         is_alias = candidate == person.alias.lower()
-        return is_alias or not _belongs_to_another(ldap3, connection, directory, candidate, entry.dn)
+        return is_alias or not _belongs_to_another(library, connection, directory, candidate, entry.dn)
 
     patterns = _name_patterns(directory)
     candidates = dict.fromkeys((name, *ldap_account.candidate_names(entry.attributes, patterns)))
@@ -477,11 +475,11 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
     spellings = ldap_account.spellings(names, entry.attributes, patterns)
     # Without binddn a login searches as the user and a renewal anonymously, so their results cannot be compared.
     with_password = directory.has_account and _search(
-        connection, directory, entry.dn, "(userPassword=*)", ldap3.BASE, [ldap3.NO_ATTRIBUTES]
+        connection, directory, entry.dn, "(userPassword=*)", library.BASE, [library.NO_ATTRIBUTES]
     )
     return msgspec.structs.replace(
         person,
-        groups=_groups(ldap3, connection, directory, [name, *names, *spellings], entry.dn),
+        groups=_groups(library, connection, directory, [name, *names, *spellings], entry.dn),
         names=names,
         disabled=ldap_account.is_disabled(entry.attributes),
         expires=ldap_account.expiry(entry.attributes),
@@ -489,17 +487,17 @@ def _describe(ldap3: Any, connection: Any, directory: Directory, name: str, entr
     )
 
 
-def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequence[str], dn: str) -> tuple[str, ...]:
+def _groups(library: Any, connection: Any, directory: Directory, usernames: Sequence[str], dn: str) -> tuple[str, ...]:
     """Return a user's group names. This must be the connection's last search, because it may bind anonymously."""
     if not directory.groupdn and not directory.use_token_groups:
         return ()
     if directory.anonymous_group_search:
-        _bind(ldap3, connection, "", "")
+        _bind(library, connection, "", "")
     if directory.use_token_groups:
         values = ldap_groups.token_groups(connection, dn)
     else:
         template = directory.groupfilter or GROUPS
-        filters = sorted({_filled(ldap3, template, UserDN=dn, Username=name) for name in usernames})
+        filters = sorted({_filled(library, template, UserDN=dn, Username=name) for name in usernames})
         search_filter = filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
         values = ldap_groups.search_groups(
             connection,
@@ -513,9 +511,9 @@ def _groups(ldap3: Any, connection: Any, directory: Directory, usernames: Sequen
     return ldap_groups.group_names(values, upper_case_cn_only=directory.use_pre111_group_cn_behavior)
 
 
-def _filled(ldap3: Any, template: str, **values: str) -> str:
+def _filled(library: Any, template: str, **values: str) -> str:
     """Render a filter. The template sees only escaped values, so a user name cannot add filter syntax."""
-    escaped = {name: ldap3.utils.conv.escape_filter_chars(value) for name, value in values.items()}
+    escaped = {name: library.escape_filter_chars(value) for name, value in values.items()}
     return _render("groupfilter" if "UserDN" in values else "userfilter", template, escaped)
 
 
@@ -529,5 +527,5 @@ def _render(parameter: str, template: str, data: Mapping[str, str]) -> str:
         ) from None
 
 
-def _in_dn(ldap3: Any, name: str) -> str:
-    return str(ldap3.utils.dn.escape_rdn(name))
+def _in_dn(library: Any, name: str) -> str:
+    return str(library.escape_rdn(name))

@@ -146,8 +146,7 @@ def _find_dn(connection: Any, config: Config, username: str) -> str:
 
 def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]]) -> str:
     """Search for each attribute and value until an entry matches, and return its DN. Raises as `_find_dn` does."""
-    from ldap3 import NO_ATTRIBUTES, SUBTREE
-    from ldap3.utils.conv import escape_filter_chars
+    from holdfast.core.plugin.helpers.ldap_library import NO_ATTRIBUTES, SUBTREE, escape_filter_chars
 
     entries = []
     for attribute, value in tests:
@@ -171,7 +170,7 @@ def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]
 def _connected(config: Config, until: Deadline) -> Iterator[Any]:
     """Provide a connection that is bound as binddn, trying each URL and password. Raises NothingDone."""
     try:
-        from ldap3.core import exceptions
+        from holdfast.core.plugin.helpers import ldap_library
     except ImportError:
         raise NothingDone(
             FailedPrecondition(
@@ -185,10 +184,10 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
             with ExitStack() as stack:
                 try:
                     connection = stack.enter_context(_bound(config, url, password, until))
-                except exceptions.LDAPInvalidCredentialsResult:
+                except ldap_library.LDAPInvalidCredentialsResult:
                     failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
                     continue
-                except (exceptions.LDAPException, OSError) as error:
+                except (ldap_library.LDAPException, OSError) as error:
                     failure = type(translate_failure(error))(
                         f"the directory cannot be reached ({describe_failure(error)}): check url and that the"
                         " server is running"
@@ -222,12 +221,12 @@ class _LdapRejected(NothingDone):
 
 @contextmanager
 def _translate_errors() -> Iterator[None]:
-    from ldap3.core import exceptions
+    from holdfast.core.plugin.helpers import ldap_library
 
     try:
         yield
-    except exceptions.LDAPOperationResult as error:
+    except ldap_library.LDAPOperationResult as error:
         code = str(error.description or "")
         raise _LdapRejected(code if code.isalnum() else "an unknown result") from None
-    except (exceptions.LDAPException, OSError) as error:
+    except (ldap_library.LDAPException, OSError) as error:
         raise Unreachable(f"the directory did not respond ({type(error).__name__}): check that it is healthy") from None

@@ -231,16 +231,21 @@ def connected(
     The server's breaker observes the connection until the first response, so a slow search cannot open it.
     binds_user_first: that response may wait for the user's second factor. options: for `ldap3.Connection`.
     """
-    import ldap3
-    from ldap3.core.exceptions import LDAPCommunicationError, LDAPException
+    from holdfast.core.plugin.helpers.ldap_library import (
+        NONE,
+        Connection,
+        LDAPCommunicationError,
+        LDAPException,
+        Server,
+    )
 
     connect_s: float = endpoint.connect_timeout_s(timeout_s)
     patience_s = min(endpoint.connect_timeout_s(endpoint.request_timeout or timeout_s), attempts.PATIENCE_S)
     if url != endpoint.preferred_urls()[-1]:  # leave time for the other servers
         connect_s = min(connect_s, patience_s)
     origin = f"{split(url, 'url').scheme}://{url_address(url)}"  # ldap3 takes any other part for the host or port
-    connection = ldap3.Connection(
-        ldap3.Server(origin, get_info=ldap3.NONE, connect_timeout=attempts.cap_timeout(connect_s)),
+    connection = Connection(
+        Server(origin, get_info=NONE, connect_timeout=attempts.cap_timeout(connect_s)),
         receive_timeout=timeout_s,
         raise_exceptions=True,
         auto_referrals=False,
@@ -273,7 +278,11 @@ def connected(
 
 def translate_failure(error: Exception) -> Unavailable:
     """Return the error for what `connected`, or a request on its connection, has raised."""
-    from ldap3.core.exceptions import LDAPCommunicationError, LDAPOperationResult, LDAPResponseTimeoutError
+    from holdfast.core.plugin.helpers.ldap_library import (
+        LDAPCommunicationError,
+        LDAPOperationResult,
+        LDAPResponseTimeoutError,
+    )
 
     is_timeout = attempts.is_caused_by(error, TimeoutError)
     reason = failed_step(error) or ("timed out" if is_timeout else describe_failure(error))
@@ -301,12 +310,11 @@ def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
     """Open an ldap3 connection, with TLS if the URL or `starttls` asks for it.
 
     Raises OSError if connecting or the handshake fails, and otherwise whatever ldap3 raises."""
-    import ldap3
-    from ldap3.core.exceptions import LDAPException
+    from holdfast.core.plugin.helpers.ldap_library import LDAPException, Tls
 
     failures: list[OSError] = []
 
-    class Tls(ldap3.Tls):
+    class VerifyingTls(Tls):
         """ldap3's own host name check depends on the Python version: from 3.12 it ignores IP addresses."""
 
         def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:  # noqa: ARG002, FBT001
@@ -319,7 +327,7 @@ def open_connection(connection: Any, endpoint: LdapEndpoint) -> None:
                 raise
 
     server = connection.server
-    server.tls = Tls()
+    server.tls = VerifyingTls()
     stream = open_for_caller(
         server.host,
         server.port,

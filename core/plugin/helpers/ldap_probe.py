@@ -12,7 +12,7 @@ from holdfast.proto.errors import FailedPrecondition, NotAttempted, Unreachable
 def try_servers(endpoint: LdapEndpoint, user: str, password: str, until: Deadline) -> None:
     """Connect to every server, and bind if there is an account. Stops at the first bind that fails. Blocks."""
     try:
-        from ldap3.core.exceptions import LDAPException, LDAPOperationResult
+        from holdfast.core.plugin.helpers.ldap_library import LDAPException, LDAPOperationResult
     except ImportError:
         raise NotAttempted("ldap3 is not installed on this node: run pip install 'holdfast-secrets[ldap]'") from None
     account = {"user": user, "password": password.encode()} if user and password else {}

@@ -80,5 +80,6 @@ def test_missing_library_error_names_package(
     monkeypatch: pytest.MonkeyPatch, library: str, ask: Callable[[], Any]
 ) -> None:
     monkeypatch.setitem(sys.modules, library, None)
+    monkeypatch.delitem(sys.modules, "holdfast.core.plugin.helpers.ldap_library", raising=False)
     with pytest.raises(Unavailable, match=r"pip install 'holdfast-secrets\[\w+\]' on every node"):
         ask()

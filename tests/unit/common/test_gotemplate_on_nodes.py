@@ -2,11 +2,10 @@
 
 from datetime import UTC, datetime
 
-import ldap3
-import ldap3.utils.conv
 import pytest
 
 from holdfast.auth.common import ldap_search
+from holdfast.core.plugin.helpers import ldap_library
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.proto.errors import InvalidArgument
 
@@ -53,7 +52,7 @@ def test_invalid_and_expensive_username_templates_are_rejected(template: str, re
 
 @pytest.mark.parametrize("action", ["{{.UserDN}}", "{{ .UserDN }}", '{{ $dn := .UserDN }}{{- printf "%s" $dn }}'])
 def test_values_in_ldap_filters_are_escaped_and_not_expanded_again(action: str) -> None:
-    rendered = ldap_search._filled(ldap3, f"(member={action})", UserDN="*)(cn={{.Username}}\\", Username="ada")
+    rendered = ldap_search._filled(ldap_library, f"(member={action})", UserDN="*)(cn={{.Username}}\\", Username="ada")
     assert rendered == r"(member=\2a\29\28cn={{.Username}}\5c)"
 
 

@@ -38,7 +38,12 @@ def test_every_module_has_a_docstring() -> None:
 
 
 def test_only_the_named_drivers_import_the_dangerous_libraries() -> None:
-    owners = {"rocksdict": "storage/rocksdb.py", "pysyncobj": "cluster/raft/", "OpenSSL": "gateways/http/tls.py"}
+    owners = {
+        "ldap3": "core/plugin/helpers/ldap_library.py",
+        "rocksdict": "storage/rocksdb.py",
+        "pysyncobj": "cluster/raft/",
+        "OpenSSL": "gateways/http/tls.py",
+    }
     for library, owner in owners.items():
         pattern = re.compile(rf"^\s*(import|from)\s+{library}\b", re.MULTILINE)
         for path in sources():
