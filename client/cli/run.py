@@ -168,7 +168,9 @@ def _read(secrets: Secrets, places: Mapping[str, SecretLocation], bindings: Sequ
         try:
             fields = secrets.fields(place.mount, place.name, versioned=place.versioned)
         except (NotFound, PermissionDenied) as error:  # these errors do not name the secret
-            raise type(error)(f"{binding.path}: {error.message}") from None
+            error.message = f"{binding.path}: {error.message}"
+            error.args = (error.message,)
+            raise
         if binding.field:
             if binding.field not in fields:
                 raise NotFound(f"the secret for {binding.variable} has no field {binding.field!r}.")

@@ -218,3 +218,5 @@ def test_denial_does_not_recommend_flag_that_command_rejects(running: Running) -
     narrow = examples.create_token("narrow", POLICY)
     error = json.loads(examples.holdfast("operator capacity -format=json", HOLDFAST_TOKEN=narrow, code=2))["error"]
     assert (error["denied"], error["next"]) == ("read, with sudo, on sys/destinations", None)
+    denial = examples.holdfast("run -secret=secret/myapp/db -- true", HOLDFAST_TOKEN=narrow, code=2)
+    assert denial.splitlines()[1:] == ["Denied: read on secret/data/myapp/db"]
