@@ -35,8 +35,11 @@ PRECONDITIONS = (
 CHANGES: Mapping[str, Sequence[Change]] = {
     "0.5.0": (
         Change("credentials of other namespaces", _CLIENTS),
+        Change("revocations that did nothing", _CLIENTS),
         Change("Helm upgrades", _DEPLOYMENT),
         Change("managed certificate lifecycles", _CLIENTS),
+        Change("managed certificate imports and reads", _CLIENTS),
+        Change("many Active Directory groups", "your identity providers"),
         Change("key rotation before expiry", _CLIENTS),
         Change("clients of two sites", _CLIENTS),
         Change("initialization with a seal", _CLIENTS),
