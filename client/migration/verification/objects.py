@@ -132,6 +132,13 @@ def compare_objects(comparison: Comparison, objects: Objects) -> None:
     def list_folder(store: Store, folder: str) -> frozenset[str]:
         return frozenset(map(objects.to_name, store.list_keys(objects.prefix + folder)))
 
+    @cache
+    def has_issuer(reference: str) -> bool:
+        try:
+            return comparison.target.read(f"{objects.base}issuer/{reference}") is not None
+        except (FailedPrecondition, InvalidArgument):
+            return False
+
     def is_listed(store: Store, name: str) -> bool:
         folder = name[: name.rfind("/") + 1]
         return name in list_folder(store, "") or name.removeprefix(folder) in list_folder(store, folder)
@@ -140,7 +147,13 @@ def compare_objects(comparison: Comparison, objects: Objects) -> None:
         holders = [one for one in (comparison.source, comparison.target) if not name or is_listed(one, name)]
         if store not in holders:
             return None
-        return objects.describe(store, name) if len(holders) == 2 and objects.route not in _ONLY_IN_SNAPSHOT else {}
+        if len(holders) < 2 or objects.route in _ONLY_IN_SNAPSHOT:
+            return {}
+        described = objects.describe(store, name)
+        if described and objects.route == "pki/roles/*" and not has_issuer(described.get("issuer_ref") or "default"):
+            # Vault 2.0 then returns its default instead of the stored size.
+            return {field: value for field, value in described.items() if field != "signature_bits"}
+        return described
 
     if objects.label == "OIDC provider" and not comparison.source.list_keys(f"{objects.base}identity/oidc/client/"):
         objects = replace(objects, ignored=["issuer"])  # nobody sees it, so each server may use its own address
