@@ -39,6 +39,8 @@ PAIRS = list(map("-".join, combinations_with_replacement(VERSIONS, 2))) if _PAIR
 _QUERY = re.compile(r"/lookup(-accessor)?$|/hmac/|/ocsp$")
 _LISTING = re.compile(r"\w+  verification: listing .*\n")
 NOT_COVERED_MAX = 0.05
+_HASHED_VALUE = "a rule restricts a value that is not known"
+"""No rehearsal can decide such a request, and the seed determines how many there are."""
 _OPERATIONS = {"GET": ("read",), "LIST": ("list",), "POST": ("create", "update")}
 
 
@@ -114,7 +116,9 @@ def check_coverage(report: dict[str, Any], recorded: Results) -> Iterator[str]:
     for application in report["applications"]:
         counts.update({name: application[name] for name in ("executed", "authorized", "not_covered", "different")})
     print(f"{len(recorded)} requests, {len(served(recorded))} served; rehearsal: {dict(counts)}")
-    if counts.total() < len(recorded) or counts["not_covered"] > NOT_COVERED_MAX * len(recorded):
+    groups = [group for application in report["applications"] for group in application["requests"]]
+    omitted = [group for group in groups if group["status"] == "not_covered" and _HASHED_VALUE not in group["reason"]]
+    if counts.total() < len(recorded) or sum(group["count"] for group in omitted) > NOT_COVERED_MAX * len(recorded):
         yield "the rehearsal omits too many requests"
 
 
