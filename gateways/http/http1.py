@@ -192,7 +192,7 @@ class Http1:
 
     def _parse_head(self) -> None:
         buffer = self._buffer.lstrip(b"\r\n")
-        if buffer.startswith(SUBSCRIPTION):
+        if buffer.startswith(SUBSCRIPTION) and (len(buffer) >= HEAD_BYTES_MAX or b"\r\n\r\n" in buffer):
             buffer = drop_superseded(buffer)
         end = buffer.find(b"\r\n\r\n", 0, HEAD_BYTES_MAX)
         if end < 0:

@@ -12,8 +12,8 @@ import re
 SUBSCRIPTION = b"GET /v1/sys/events/subscribe/"
 """The start of the proxy's request."""
 
-_EARLIER_TOKEN = rb"\r\n(?i:x-vault-token:[^\r\n]*(?=\r\nx-vault-token:))"
-_EQUAL_NAMESPACE = rb"(\r\n(?i:x-vault-namespace):[^\r\n]*)(?=\1\r\n)"
+_EARLIER_TOKEN = rb"\r\n(?i:x-vault-token:[^\r\n]*+(?=\r\nx-vault-token:))"
+_EQUAL_NAMESPACE = rb"(\r\n(?i:x-vault-namespace):[^\r\n]*+)(?=\1\r\n)"
 _SUPERSEDED = re.compile(_EARLIER_TOKEN + b"|" + _EQUAL_NAMESPACE)
 
 
