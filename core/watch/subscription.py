@@ -21,7 +21,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.presentation import NO_FORM
 from holdfast.core.watch.event_filter import FILTER_BYTES_MAX, Predicate, parse_filter
 from holdfast.core.watch.events import Event
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.redacted import Redacted
 
 EVENTS_MOUNT = "sys/events/"
@@ -88,7 +88,7 @@ def parse_selection(ctx: HandlerContext) -> Selection:
 
 
 async def _reject_plain_read(_ctx: HandlerContext, _view: StorageView) -> Response:
-    raise InvalidArgument(
+    raise FailedPrecondition(
         "this path needs a WebSocket upgrade over HTTP/1.1: use `vault events subscribe` or another WebSocket client,"
         " and let each proxy pass the Upgrade and Connection headers on"
     )

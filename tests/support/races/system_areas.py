@@ -285,6 +285,7 @@ _SETTINGS = [
     ),
     *(read(f"sys/{name}").compared(Comparison.STATE) for name in ("azure-vault", "capacity", "destinations")),
     read("sys/replication/recipients/secret"),
+    read("sys/events/subscribe/kv*").optional(),
 ]
 
 _JOINING = [

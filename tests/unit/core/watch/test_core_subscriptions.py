@@ -16,7 +16,15 @@ from holdfast.core.watch.subscription import PATTERNS_MAX
 from holdfast.core.watch.watch import WAITING_MAX
 from holdfast.gateways.common.accounts import CallAccount, new_budget
 from holdfast.gateways.common.usage import Usage
-from holdfast.proto.errors import InvalidArgument, NoLeader, Overloaded, PermissionDenied, Sealed, Unauthenticated
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    InvalidArgument,
+    NoLeader,
+    Overloaded,
+    PermissionDenied,
+    Sealed,
+    Unauthenticated,
+)
 
 VALUE = {"data": {"password": "hunter2"}}
 KV = {"type": "kv", "options": {"version": "2"}}
@@ -258,7 +266,7 @@ async def test_subscription_needs_read_on_its_route_and_is_audited() -> None:
 
 async def test_plain_read_explains_that_it_needs_a_websocket() -> None:
     async with event_node() as node:
-        with pytest.raises(InvalidArgument, match="WebSocket"):
+        with pytest.raises(FailedPrecondition, match="WebSocket"):
             await node.ask("read", "sys/events/subscribe/kv*", {"json": True})
 
 
