@@ -217,7 +217,7 @@ class Comparison:
     aborted: Mapping[str, str] = field(default_factory=dict)
     fleet: FleetConditions | None = None
     calls: Mapping[str, float] = field(default_factory=dict)
-    """The first server's Python calls outside Raft, for each kind of read."""
+    """The first server's Python calls outside Raft, for each kind of request."""
 
     def of(self, workload: str, server: str) -> Series | None:
         """Return the series of a workload on a server, or None if it was not measured."""

@@ -33,7 +33,7 @@ def markdown(found: Comparison, verdicts: Sequence[targets.Verdict] = ()) -> str
             *_table([_series_row(found, series) for series in found.series]),
             *_table([_workers_row(found, *pair) for pair in _worker_pairs(found)]),
             *_table(
-                [{"read": kind, "Python calls outside Raft": f"{calls:.0f}"} for kind, calls in found.calls.items()]
+                [{"request": kind, "Python calls outside Raft": f"{calls:.0f}"} for kind, calls in found.calls.items()]
             ),
             *_table([_server_row(found, server.name) for server in found.servers]),
             *format_failures(found),

@@ -29,7 +29,7 @@ WHOLE_RUN = "all"
 """The workload name by which a performance target refers to a whole run's totals, such as its elections."""
 
 CALLS = "calls"
-"""The workload name by which a performance target refers to the Python calls of a read outside Raft."""
+"""The workload name by which a performance target refers to the Python calls of a request outside Raft."""
 
 TABLE_HEAD = "| measure | target | measured | baseline | |\n|---|---|---|---|---|"
 
@@ -42,7 +42,7 @@ _BASELINE_FAILURES_MAX = 0.01
 """The most failures per successful operation that a baseline may have. Failed requests inflate its cost per success."""
 
 _WORKERS_RATIO = "workers_ratio"
-_CALL_FIGURES = ("uncached read", "repeated read", "repeated gRPC read")
+_CALL_FIGURES = ("uncached read", "repeated read", "repeated gRPC read", "write")
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
 
 _FIGURES: Mapping[str, Callable[[Series], float | None]] = {

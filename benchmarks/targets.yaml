@@ -3,7 +3,7 @@
 # figure: cpu_us (server CPU time per operation), p50_ms, p95_ms, p99_ms, max_ms, per_second, secrets_per_cpu_s, seconds
 #   (the duration of a round), cluster_loop_share (the busiest main loop's share of all CPU time), failed, elections,
 #   workers_ratio (CPU time per operation with workers, divided by that without).
-#   For Python calls outside Raft (workload: calls): uncached read, repeated read, repeated gRPC read.
+#   For Python calls outside Raft (workload: calls): uncached read, repeated read, repeated gRPC read, write.
 #   For a whole run (workload: all): failed, elections, anonymous_mib (memory without mapped files).
 #   For `holdfast-bench scale` (workload: scale): secrets, or first get, get, put or list (p95 relative to 10,000 secrets).
 #   For idle nodes in `holdfast-bench run` (workload: rest): busiest_ms, the busiest node's CPU milliseconds per second.

@@ -1,1 +1,1 @@
-"""`holdfast-bench calls`: counts the Python calls of a read, which depend little on the machine."""
+"""`holdfast-bench calls`: counts the Python calls of a request, which depend little on the machine."""

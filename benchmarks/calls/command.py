@@ -1,4 +1,4 @@
-"""`holdfast-bench calls`: prints the Python calls of a read, in total and by function."""
+"""`holdfast-bench calls`: prints the Python calls of a read and a write, in total and by function."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from holdfast.benchmarks.wire.contract import ConnectionLost, NotInstalled
 @click.command(context_settings={"show_default": True})
 @click.option("--commit", default="", help="Count the calls of this commit instead of the installed code.")
 @click.option("--nodes", default=3, type=click.IntRange(1), help="The number of nodes.")
-@click.option("--reads", default=READS, type=click.IntRange(1), help="The number of reads of each kind.")
+@click.option("--reads", default=READS, type=click.IntRange(1), help="The number of requests of each kind.")
 @click.option("--functions", default=0, type=click.IntRange(0), help="List this many of the most called functions.")
 def calls(*, commit: str, nodes: int, reads: int, functions: int) -> None:
-    """Count the Python calls per read on all nodes, in Vault mode, with 48 requests in flight at the leader.
+    """Count the Python calls per read and write on all nodes, in Vault mode, with 48 requests in flight at the leader.
 
     Example: holdfast-bench calls --functions 40
     """

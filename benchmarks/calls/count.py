@@ -1,4 +1,4 @@
-"""Counts the Python calls of reads in all threads of all nodes, on a small cluster of its own."""
+"""Counts the Python calls of reads and writes in all threads of all nodes, on a small cluster of its own."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ IN_FLIGHT = 48
 READS = 2000
 
 CallCounts = Mapping[str, float]
-"""Calls per read, by `module:function`."""
+"""Calls per request, by `module:function`."""
 
 _APPLICATIONS = 50
 _HTTP2_CONNECTIONS = 8
@@ -39,7 +39,7 @@ def outside_raft(counts: CallCounts) -> CallCounts:
 
 
 def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, CallCounts]:
-    """Return the counts for each kind of read at the leader. Raises ServerError.
+    """Return the counts for each kind of read, and for as many writes, at the leader. Raises ServerError.
 
     An uncached read is the first read of a secret since a restart, by a token that has read another in the same folder.
     """
@@ -58,26 +58,29 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
             hot = read_secret(HOT, fleet.token)
             for _ in range(2):
                 cluster.send_all([hot, *(fleet.read(instance, 0) for instance in range(size.tokens))])
-            uncached = [fleet.read(number % size.tokens, 1 + number // size.tokens) for number in range(reads)]
+            secrets = [(number % size.tokens, 1 + number // size.tokens) for number in range(reads)]
+            uncached = [fleet.read(*secret) for secret in secrets]
+            writes = [fleet.write(*secret) for secret in secrets]
             over_grpc = [started.calls.get(0)] * reads
             return {
                 "uncached read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), uncached),
                 "repeated read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), [hot] * reads),
                 "repeated gRPC read": _count(cluster, directory, cluster.connect_http2(_HTTP2_CONNECTIONS), over_grpc),
+                "write": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), writes),
             }
 
 
 def _count(
-    cluster: HttpCluster, directory: Path, connections: Sequence[Connection], reads: Sequence[Call]
+    cluster: HttpCluster, directory: Path, connections: Sequence[Connection], requests: Sequence[Call]
 ) -> CallCounts:
     with contextlib.ExitStack() as stack:
         for connection in connections:
             stack.enter_context(contextlib.closing(connection)).open()
         _signal_nodes(cluster, directory, signal.SIGUSR1)
-        result = run_closed_loop(connections, iter(reads), IN_FLIGHT)
+        result = run_closed_loop(connections, iter(requests), IN_FLIGHT)
         counts = _signal_nodes(cluster, directory, signal.SIGUSR2)
     if result.failed:
-        raise ServerError(f"{cluster.name} failed reads while its calls were counted: {dict(result.failures)}")
+        raise ServerError(f"{cluster.name} failed requests while counting its calls: {dict(result.failures)}")
     return {name: calls / result.operations for name, calls in counts.items()}
 
 

@@ -139,6 +139,10 @@ class Fleet:
         """Build an instance's read of one of its application's secrets."""
         return read_secret(self._path(instance, secret), self._tokens[instance])
 
+    def write(self, instance: int, secret: int) -> Call:
+        """Build an instance's write of one of its application's secrets."""
+        return _write_secret(self._path(instance, secret), self._tokens[instance])
+
     def login(self, instance: int) -> Call:
         """Build the JWT login of an instance."""
         body = {"role": f"app-{instance % self.size.policies}", "jwt": self._identities.jwts[instance]}

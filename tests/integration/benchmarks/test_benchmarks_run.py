@@ -115,7 +115,7 @@ def test_a_replay_is_measured_and_decides_every_request_as_logged() -> None:
 def test_calls_are_counted_by_function() -> None:
     output = bench("calls", "--nodes=1", "--reads=200", "--functions=1000")
     totals = {kind: int(calls) for kind, calls in re.findall(r"^(.+): (\d+) calls outside Raft", output, re.MULTILINE)}
-    assert totals["uncached read"] > totals["repeated read"] > 0
+    assert totals["write"] > totals["uncached read"] > totals["repeated read"] > 0
     assert "holdfast.gateways." in output
     assert "holdfast.cluster.raft." not in output
 
