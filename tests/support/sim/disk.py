@@ -27,10 +27,8 @@ class Worker:
         self._free_s = 0.0
         self._held: list[Callable[[], None]] = []
         self.process: Process | None = None
-        self.failed = False
-        """Whether a sync has failed since the process started."""
         self.told = False
-        """Whether that failure was reported to the machine."""
+        """Whether a failed sync was reported to the machine."""
 
     def run(self, job: Job, on_done: OnJobDone) -> None:
         """See RunJob."""
@@ -49,7 +47,6 @@ class Worker:
                 try:
                     job()
                 except StorageFailed as failure:
-                    self.failed = True
                     world.trace.count("sync failed", self._node_id)
                     error.append(failure)
                 except NoSpace as refusal:
@@ -57,7 +54,8 @@ class Worker:
                     error.append(refusal)
 
         def tell() -> None:
-            self.told = self.failed
+            # A paused process first receives the results of the jobs that preceded the failure.
+            self.told |= any(isinstance(failure, StorageFailed) for failure in error)
             on_done(error[0] if error else None)
 
         def done() -> None:
