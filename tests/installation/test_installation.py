@@ -129,6 +129,11 @@ def test_server_wheel_runs_node_and_client_only_install_connects(wheels: dict[st
         assert "holdfast-secrets[server]" in refused.stderr
         assert "Traceback" not in refused.stderr
 
+
+@pytest.mark.exhaustive
+def test_overlapping_distributions_and_missing_extras_are_explained(wheels: dict[str, Path], tmp_path: Path) -> None:
+    client = Environment(tmp_path / "client")
+    client.install("protobuf6", wheels["holdfast-client"])
     # Over the client, as an upgrade without uninstalling would do it.
     client.pip("install", "--no-index", "--no-deps", wheels["holdfast-secrets"])
     refused = client.run("holdfastd", "--version")

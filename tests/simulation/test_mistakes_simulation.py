@@ -25,6 +25,7 @@ def test_a_reverted_fix_matches_the_source(name: str) -> None:
         compile(text, source, "exec")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_seed_is_deterministic_across_processes() -> None:
     environment = os.environ | {"PYTHONPATH": str(SIMULATE.parents[1]), "PYTHONHASHSEED": "1"}

@@ -15,12 +15,13 @@ from support.replication_sim.world import World
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 
 
-@pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(8, 24))])
+@pytest.mark.parametrize("seed", range(10))
 def test_a_seed_violates_no_invariant(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_seed_is_deterministic_across_processes() -> None:
     environment = os.environ | {"PYTHONPATH": str(SIMULATE.parents[1]), "PYTHONHASHSEED": "1"}

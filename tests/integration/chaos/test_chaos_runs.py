@@ -88,6 +88,7 @@ def test_every_host_type_is_available(name: str) -> None:
     assert selection.host_unavailable_reason(name) == ""
 
 
+@pytest.mark.exhaustive
 @NETWORK
 @pytest.mark.slow
 @pytest.mark.parametrize("name", ["netns", "vswitch"])
@@ -164,6 +165,7 @@ def test_passing_run_writes_report_without_secrets(tmp_path: Path) -> None:
     assert not processes_of(tmp_path)
 
 
+@pytest.mark.exhaustive
 @NETWORK
 @pytest.mark.slow
 @pytest.mark.parametrize("host", ["netns", "proxy"])

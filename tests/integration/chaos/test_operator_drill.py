@@ -100,6 +100,7 @@ def test_rehearsal_follows_runbook(production: FakeNode, tmp_path: Path) -> None
     assert not list(tmp_path.glob("holdfast-drill-*"))
 
 
+@pytest.mark.exhaustive
 def test_drill_waits_for_election_in_progress(tmp_path: Path) -> None:
     answers = iter((False, True))
     watch: Any = SimpleNamespace(observe=lambda: SimpleNamespace(served=next(answers)))

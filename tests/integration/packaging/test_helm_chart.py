@@ -243,6 +243,7 @@ class StoredRelease:
         return x509.load_pem_x509_certificate(base64.b64decode(data[key]))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_upgrade_adds_a_name_under_the_same_ca(api: KubeServer, tmp_path: Path) -> None:
     release = StoredRelease(api, tmp_path, "names")

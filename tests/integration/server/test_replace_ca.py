@@ -182,6 +182,7 @@ def write_secrets(cluster: LocalCluster, letters: str) -> None:
     configure(node, cluster=section)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.slow
 def test_a_secondary_follows_a_rotated_cluster_secret_or_is_reconnected() -> None:
     with running_cluster(1, lambda cluster: write_secrets(cluster, "a")) as london, running_cluster(1) as paris:

@@ -257,6 +257,7 @@ def test_check_of_0_5_0_names_the_affected_roles_and_policies_until_the_upgrade(
         assert set(check(running)) == {change.area for change in PRECONDITIONS}
 
 
+@pytest.mark.exhaustive
 def test_missing_extra_fails_the_check_and_a_denied_read_leaves_it_incomplete(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

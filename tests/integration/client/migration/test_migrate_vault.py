@@ -424,6 +424,7 @@ def test_source_deletions_are_reported_and_pruned(moving: Holdfast, empty_vault:
     moving("kv get unused/a")
 
 
+@pytest.mark.exhaustive
 def test_killed_copy_resumes(running: Running, moving: Holdfast, vault: VaultServer, tmp_path: Path) -> None:
     for number in range(300):
         vault.client.secrets.kv.v2.create_or_update_secret(f"many/{number}", {"n": number})

@@ -38,6 +38,7 @@ def test_healthy_cluster_reports_failure_tolerance_of_one(running: Running) -> N
     assert all(server.last_term > 0 for server in state.servers)
 
 
+@pytest.mark.exhaustive
 def test_autopilot_config_is_validated_and_survives_leader_change(running: Running) -> None:
     with running.client() as client:
         assert client.raft.autopilot_config().server_stabilization_time == timedelta(seconds=10)

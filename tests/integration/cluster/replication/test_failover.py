@@ -164,6 +164,7 @@ def promote_with_release(release: str, secondary: Running, home: Path, *flags: s
     return process.stdout + process.stderr
 
 
+@pytest.mark.exhaustive
 def test_a_mistaken_promotion_is_cancelled_and_a_fence_is_lifted_without_a_token(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as paris:
         terminal = Terminal(tmp_path)

@@ -158,6 +158,7 @@ def test_restore_drill_does_not_affect_production_until_ended(tmp_path: Path, re
             assert len(client.snapshots.list().snapshots) > len(production_snapshots)
 
 
+@pytest.mark.exhaustive
 def test_a_failover_drill_and_the_return_to_service(tmp_path: Path) -> None:
     with running_cluster(1) as london, running_cluster(1) as paris:
         write(london, "secret/data/myapp/db", data={"password": "from production"})

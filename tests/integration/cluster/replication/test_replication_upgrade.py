@@ -93,6 +93,7 @@ def test_upgraded_secondaries_survive_diverged_keys_at_feature_level_1() -> None
         eventually(lambda: write(paris, "sys/feature-level", level=2)["level"] == 2, "the level is raised")
 
 
+@pytest.mark.exhaustive
 def test_a_primary_with_a_dr_and_a_filtered_secondary_upgrades_in_the_documented_order() -> None:
     with (
         running_cluster(1, use_release) as london,

@@ -137,6 +137,7 @@ def test_the_new_keys_recover_a_cluster_whose_leader_died_before_the_handover(tm
             assert eventually(lambda: returned.kv.get("before"), "the old leader serves").data == {"a": "1"}
 
 
+@pytest.mark.exhaustive
 def test_auto_unseal_works_after_root_key_rotation(tmp_path: Path) -> None:
     identity = tmp_path / "identity"
     identity.touch(mode=0o600)

@@ -90,6 +90,7 @@ def test_s3_upload_failures_are_counted_until_success(s3: str, tmp_path: Path) -
         assert "known-secret" not in log
 
 
+@pytest.mark.exhaustive
 def test_a_disabled_mount_is_restored_from_a_scheduled_snapshot_in_s3(s3: str) -> None:
     boto3.client("s3", endpoint_url=s3, region_name="us-east-1").create_bucket(Bucket="restores")
     place = {"endpoint": s3, "region": "us-east-1", "path_style": True}
