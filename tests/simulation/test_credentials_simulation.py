@@ -9,7 +9,7 @@ from support.credentials_sim.world import World
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (2, 3, 4, 12))])
+@pytest.mark.parametrize("seed", [4, *(pytest.param(seed, marks=pytest.mark.exhaustive) for seed in (1, 2, 3, 24))])
 def test_servers_accept_exactly_the_valid_credentials(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()

@@ -15,7 +15,10 @@ from support.credentials_sim.servers import ENCODINGS, running_servers
 from support.credentials_sim.world import World, uses_last_release
 from support.replication_sim.environment import replacements
 from support.replication_sim.runner import Result, simulate
+from support.replication_sim.topology import activate_over
 from support.replication_sim.world import NotApplicable
+
+from holdfast.server.replication import activation
 
 STEP_COUNT = 50
 
@@ -78,12 +81,12 @@ def run_scenario(scenario: Step, seed: int) -> Result:
 
     async def run(world: World) -> None:
         world.trace.add(f"PostgreSQL's encoding: {encoding}")
-        await world.start()
         if world.uses_last_release:
             for owner, name, value in replacements(asyncio.get_running_loop(), released):
                 stack.enter_context(mock.patch.object(owner, name, value))
+            stack.enter_context(mock.patch.object(released(activation), "activate", activate_over(world)))
             stack.enter_context(real_drivers(link, released))
-            await upgrades.switch_all(world, released)
+        await world.start()
         for server in world.servers:
             await steps.enable_mount(world, server)
         await world.refresh_mounts()

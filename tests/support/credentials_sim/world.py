@@ -50,8 +50,8 @@ class World(BaseWorld):
         self.uses_last_release = uses_last_release(seed)
 
     async def start(self) -> None:
-        for node in self.clusters:
-            releases.install(node, releases.current)
+        for node in self.clusters:  # the founding version sets the feature level
+            releases.install(node, releases.released if self.uses_last_release else releases.current)
         for site in (self.primary, self.standby, self.secondary):
             await site.initialize()
         vault_mode = self.chance(0.5)
