@@ -4,7 +4,7 @@
 def _exhaustive(*directories: str, ignore: tuple[str, ...] = ()) -> str:
     paths = [f"tests/{directory}" for directory in directories]
     paths += [f"--ignore=tests/{directory}" for directory in ignore]
-    return f"make test-exhaustive TEST_FLAGS=--no-skips TESTS='{' '.join(paths)}'"
+    return f"make test-exhaustive TEST_FLAGS='--no-skips --durations=20' TESTS='{' '.join(paths)}'"
 
 
 _SUBJECTS = {
