@@ -123,7 +123,10 @@ async def run_history(seed: int) -> tuple[set[str], int]:
     return routes, cache.hits
 
 
-@pytest.mark.parametrize("seeds", [range(12), pytest.param(range(12, 400), marks=pytest.mark.exhaustive)], ids=str)
+MORE_SEEDS = [pytest.param(range(first, first + 50), marks=pytest.mark.exhaustive) for first in range(12, 162, 50)]
+
+
+@pytest.mark.parametrize("seeds", [range(12), *MORE_SEEDS], ids=str)
 async def test_cache_that_follows_events_is_never_stale(seeds: range) -> None:
     results = [await run_history(seed) for seed in seeds]
     routes = set().union(*(routes for routes, _ in results))

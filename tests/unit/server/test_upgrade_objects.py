@@ -174,7 +174,7 @@ def remove(extra: str, patch: pytest.MonkeyPatch) -> None:
     for name in [*sys.modules, *modules_of(extra)]:
         if name.partition(".")[0] in modules_of(extra):
             patch.setitem(sys.modules, name, None)
-        elif re.match(r"holdfast.engines.database.(postgresql|mysql|mongodb|redis)", name):
+        elif re.match(r"holdfast.(engines.database.(postgresql|mysql|mongodb|redis)|.*\.ldap_library)", name):
             patch.delitem(sys.modules, name)
             parent, _, child = name.rpartition(".")
             patch.delattr(sys.modules[parent], child)

@@ -164,6 +164,9 @@ async def test_follower_that_receives_manual_init_responds_once_it_is_unsealed(
         await nodes.start(0, 1, 2, initialize=None)
         statuses = [await nodes.wait_status(number, lambda status: status["leader_id"]) for number in (0, 1)]
         follower = nodes.running[1 if statuses[0]["leader_id"] == "n0" else 0]
+        async with asyncio.timeout(90):  # until it has the cluster's history ID, a forwarded request gets 503
+            while not follower._raft.status().history_id:  # noqa: ASYNC110
+                await asyncio.sleep(0.02)
         await follower._handle(Request(operation=Operation.UPDATE, path="sys/init", timeout_s=180))
         assert not follower.sealed
 
