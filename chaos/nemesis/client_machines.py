@@ -34,8 +34,7 @@ def suspended_client(world: World, key: str) -> Injection:
     On healing, another client writes "new"; then the machine resumes and its client continues the call.
 
     The cluster deduplicates retried writes for two minutes. After that, the client behaves correctly only if it knows
-    how
-    long it was suspended.
+    how long it was suspended.
     """
     away = world.folder / f"{MACHINE}.away"
     away.write_bytes(bytes(8))

@@ -12,6 +12,7 @@ import mmap
 import struct
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 
 
@@ -23,11 +24,13 @@ def main() -> None:
     time.monotonic = lambda: real_monotonic() - struct.unpack("=d", away[:])[0]
 
     from holdfast.chaos.workload.recorded_call import outcome_of
-    from holdfast.client import Client, ClientConfig
+    from holdfast.client import Client, ClientConfig, errors
 
     settings = json.loads(sys.stdin.readline())
     with Client(ClientConfig(settings["addresses"], settings["token"], Path(settings["ca_file"]))) as client:
-        client.sys.leader()  # connect before the first write
+        # Responses are dropped before the first write, so the client's connection and health check must precede it.
+        with suppress(errors.NotFound):
+            client.kv.get("absent")
         _respond({})
         for line in sys.stdin:
             request = json.loads(line)
