@@ -45,7 +45,7 @@ echo "$CGROUPS" > "$directory/cgroups"
 # `unshare --map-users` would need an entry in the host's /etc/subuid.
 unshare --user sleep infinity &
 holder=$!
-while [[ $(readlink /proc/$holder/ns/user) == $(readlink /proc/$$/ns/user) ]]; do sleep 0.05; done
+while [[ $(readlink /proc/$holder/ns/user) == "$(readlink /proc/$$/ns/user)" ]]; do sleep 0.05; done
 for map in uid_map gid_map; do echo "0 $FIRST_ID 65536" > /proc/$holder/$map; done
 
 (
