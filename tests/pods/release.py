@@ -192,8 +192,9 @@ class Release:
         """)
 
     def remove(self) -> None:
+        """Wait for the pods to stop, because one could save a backup into the next test's bucket."""
         self.run(f"""
             helm uninstall vault --ignore-not-found
-            kubectl delete pods --all --grace-period=1 --wait=false
+            kubectl delete pods --all --grace-period=1
             kubectl delete namespace {self.namespace} --wait=false
         """)
