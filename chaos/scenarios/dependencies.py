@@ -18,7 +18,7 @@ BROKEN_API = KubernetesApi("chaos-kubernetes-east")
 HEALTHY_API = KubernetesApi("chaos-kubernetes-west")
 HANGS = BROKEN_API.hanging()
 
-AFFECTED = PodLogins("east", lambda: BROKEN_API.address, mounts=20, clients=100, pause_s=4)
+AFFECTED = PodLogins("east", lambda: BROKEN_API.address, mounts=20, clients=100, pause_s=4, timeout_s=40)
 UNAFFECTED = PodLogins("west", lambda: HEALTHY_API.address, timeout_s=4)
 """Its timeout is shorter than that of a call that hangs, so a login fails if it has to wait for one."""
 
@@ -50,11 +50,12 @@ OUTAGE = Scenario(
     summary="The Kubernetes API of twenty mounts hangs; another mount serves every login, and the twenty recover.",
     workload=[AFFECTED, UNAFFECTED, Registers(clients=2)],
     timeline=[
-        at(4, HANGS, until=24),
-        at(20, do("the circuit breakers are open", wait_for_open_breakers)),
-        at(29, do("the affected mounts serve again", log_in_everywhere)),
+        at(4, HANGS, until=46),
+        # A pod's login waits 15 s on a follower, and then as long on the leader.
+        at(42, do("the circuit breakers are open", wait_for_open_breakers)),
+        at(51, do("the affected mounts serve again", log_in_everywhere)),
     ],
-    duration_s=32,
+    duration_s=54,
     setup=[BROKEN_API.setup, HEALTHY_API.setup],
     invariants=safe(
         NoFailedRequest(UNAFFECTED.name, ("login",)),
