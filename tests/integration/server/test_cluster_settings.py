@@ -152,14 +152,23 @@ def test_node_joins_a_release_that_sends_no_settings(founded: Running) -> None:
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize(("release", "secondary_release"), [(None, None), (RELEASE, None), (None, RELEASE)])
+@pytest.mark.parametrize(
+    ("release", "primary_release", "secondary_release"),
+    [(None, None, None), (RELEASE, RELEASE, None), (RELEASE, None, RELEASE)],
+)
 def test_secondary_inherits_file_device_if_both_releases_can(
-    founded: Running, release: str | None, secondary_release: str | None
+    founded: Running, release: str | None, primary_release: str | None, secondary_release: str | None
 ) -> None:
     def prepare(cluster: LocalCluster) -> None:
         for node in cluster.nodes:
             install(node, secondary_release)
 
+    if primary_release != release:  # a new primary's feature level would exclude the older secondary
+        (node,) = founded.cluster.nodes
+        node.stop()
+        install(node, primary_release)
+        founded.restart([node])
+        founded.cluster.wait_serving()
     london = Holdfast(founded)
     london("audit enable -path=shared file file_path=stdout")
     london("operator replication enable-primary")
@@ -167,12 +176,12 @@ def test_secondary_inherits_file_device_if_both_releases_can(
     with running_cluster(2, prepare) as rome:
         enabled = Holdfast(rome).run("operator replication enable-secondary -performance", token)
         assert enabled.code == 0, enabled.err
-        assert ("has no audit device" in enabled.err) == bool(release)
+        assert ("has no audit device" in enabled.err) == bool(primary_release)
         for node in rome.cluster.nodes:
             with rome.client(node.api_address) as client:
                 client.kv.put(f"through-{node.node_id}", {"key": "value"})
         is_audited = "through-node-2" in "".join(node.log_tail(1000) for node in rome.cluster.nodes)
-        assert is_audited == (release == secondary_release)
+        assert is_audited == (primary_release == secondary_release)
         if is_audited:
             Holdfast(rome)("audit disable shared")
             for node in rome.cluster.nodes:
