@@ -80,6 +80,8 @@ class Copy:
 
     def __init__(self, folder: Path, *, seeds: int) -> None:
         self.root = folder / "tree"
+        self.output = ""
+        """What pytest printed in the last run."""
         ignored = shutil.ignore_patterns(
             ".git",
             ".venv",
@@ -109,7 +111,7 @@ class Copy:
 
         Raises InconclusiveError if the tests time out or cannot run.
         """
-        command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=line", "-p", "no:cacheprovider"]
+        command = [sys.executable, "-m", "pytest", "-x", "-q", "-rfE", "--tb=short", "-p", "no:cacheprovider"]
         command += ["-m", "not exhaustive", "--timeout", str(TEST_TIMEOUT_S), *tests]
         try:
             ran = subprocess.run(
@@ -123,6 +125,7 @@ class Copy:
             )
         except subprocess.TimeoutExpired:
             raise InconclusiveError(f"the tests did not end in {timeout_s} s") from None
+        self.output = ran.stdout
         if ran.returncode == PASSED:
             return ""
         failed = re.search(r"^FAILED (\S+)", ran.stdout, re.MULTILINE)
@@ -215,13 +218,14 @@ def main() -> int:
     began_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         named = tuple(dict.fromkeys(test for mutant in mutants for test in mutant.tests))
+        copy = Copy(Path(folder), seeds=chosen.seeds)
         try:
-            failing = Copy(Path(folder), seeds=chosen.seeds).first_failure(named, BASELINE_TIMEOUT_S)
+            failing = copy.first_failure(named, BASELINE_TIMEOUT_S)
         except InconclusiveError as error:
             print(f"Without any mutant, {error}")
             return 1
         if failing:
-            print(f"{failing} fails without any mutant")
+            print(f"{failing} fails without any mutant:\n{copy.output}")
             return 1
     verdicts = []
     for verdict in judged(mutants, each=chosen.each, jobs=chosen.jobs, seeds=chosen.seeds):

@@ -33,7 +33,7 @@ def is_found(copy: Copy, mutant: Mutant) -> bool:
         print(f"{mutant.name}: SURVIVED {SEEDS_MAX} seeds", flush=True)
         return False
     if copy.first_failure((test,)):
-        print(f"{mutant.name}: NO VERDICT, because {test} also fails without it", flush=True)
+        print(f"{mutant.name}: NO VERDICT, because {test} also fails without it:\n{copy.output}", flush=True)
         return False
     print(f"{mutant.name}: found by {test.rpartition('::')[2]}", flush=True)
     return True
