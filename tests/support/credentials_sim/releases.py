@@ -5,10 +5,12 @@ Both share `holdfast.proto`, so an error crosses the simulated network as it wou
 
 from __future__ import annotations
 
+import atexit
 import importlib
 import re
 import shutil
 import sys
+import tempfile
 from functools import cache
 from pathlib import Path
 from types import ModuleType
@@ -28,7 +30,8 @@ _REFERENCE = re.compile(r"""(from |import_module\(f?"|files\(")holdfast\b(?!\.pr
 
 @cache
 def _install_package() -> None:
-    directory = source_path(LAST_RELEASE).parent / "renamed"
+    directory = Path(tempfile.mkdtemp(prefix="holdfast-renamed-"))
+    atexit.register(shutil.rmtree, directory)
     shutil.copytree(
         source_path(LAST_RELEASE) / "holdfast",
         directory / _PACKAGE,

@@ -1,7 +1,8 @@
 """The archives in `tests/released`, and the released code as processes."""
 
-import atexit
+import fcntl
 import functools
+import hashlib
 import sys
 import tarfile
 import tempfile
@@ -16,6 +17,8 @@ RELEASES = {"0.1.0": "4d218e3", "0.2.0": "facea219", "0.3.0": "f4381824", "0.4.0
 SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4}
 LAST_RELEASE = list(RELEASES)[-1]
 
+_SOURCES = Path(sys.prefix, "released-sources")
+
 
 def extract(name: str, folder: Path) -> Path:
     with tarfile.open(RELEASED / name) as archive:
@@ -24,16 +27,20 @@ def extract(name: str, folder: Path) -> Path:
 
 
 @functools.cache
-def _source_folder(release: str) -> tempfile.TemporaryDirectory:
-    folder = tempfile.TemporaryDirectory(prefix=f"holdfast-{release}-")
-    atexit.register(folder.cleanup)
-    extract(f"source-{RELEASES[release]}.tar.xz", Path(folder.name))
-    return folder
-
-
 def source_path(release: str) -> Path:
-    """The PYTHONPATH entry that selects a release's code."""
-    return Path(_source_folder(release).name) / "src"
+    """The PYTHONPATH entry that selects a release's code. Do not change its files.
+
+    All test processes share the directory, because compiling a release costs several times as much as starting it.
+    """
+    archive = RELEASED / f"source-{RELEASES[release]}.tar.xz"
+    with archive.open("rb") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+        directory = _SOURCES / f"{release}-{hashlib.file_digest(file, 'sha256').hexdigest()[:12]}"
+        if not directory.exists():
+            _SOURCES.mkdir(exist_ok=True)
+            with tempfile.TemporaryDirectory(dir=_SOURCES) as incomplete:
+                extract(archive.name, Path(incomplete, "source")).rename(directory)
+    return directory / "src"
 
 
 def install(node: LocalNode, release: str | None) -> None:
