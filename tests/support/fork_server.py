@@ -22,6 +22,7 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from importlib.machinery import PathFinder
 from pathlib import Path
 from typing import Any, Self
 
@@ -106,6 +107,18 @@ def _drop_last_chunks(hold_file: Path) -> None:
     SnapshotReceiver.received = received  # type: ignore[assignment, method-assign]
 
 
+def _added_directories(environment: dict[str, str]) -> list[str]:
+    """Return what a node prepends to PYTHONPATH, such as a plugin's directory, if it can be added after the fork."""
+    path = environment.get("PYTHONPATH", "")
+    added = path.removesuffix(os.pathsep + os.environ.get("PYTHONPATH", ""))
+    if added == path:
+        return []
+    directories = added.split(os.pathsep)
+    if any(PathFinder.find_spec(name, directories) for name in ("holdfast", "sitecustomize")):
+        return []
+    return directories
+
+
 class ForkedNode(subprocess.Popen[bytes]):
     """A process that the fork server started. It implements the part of Popen that tests use."""
 
@@ -169,14 +182,15 @@ class ForkServer:
     def spawn(self, command: list[str], log: int, environment: dict[str, str]) -> subprocess.Popen[bytes]:
         """Replaces `local_node._spawn`."""
         plain = command[:3] == local_node.daemon_command()
+        added = _added_directories(environment)
         same = all(
             environment.get(name) == os.environ.get(name)
             for name in {*environment, *os.environ}
-            if name.startswith(_READ_AT_START)
+            if name.startswith(_READ_AT_START) and not (added and name == "PYTHONPATH")
         )
         if not plain or not same:
             return _spawn(command, log, environment)
-        return ForkedNode(self, self.ask({"commands": [command[3:]], "environment": environment}, log))
+        return ForkedNode(self, self.ask({"commands": [command[3:]], "environment": environment, "path": added}, log))
 
     def run(self, *commands: Sequence[str]) -> None:
         """Replaces `local_node._run_daemon`."""
@@ -224,6 +238,7 @@ def _main() -> None:
     if (job := _serve(client)) is not None:
         os.environ.clear()
         os.environ.update(job["environment"])
+        sys.path[:0] = job.get("path", [])
         _extend_audit_timeouts()
         if _PATIENT in os.environ:
             _extend_timeouts()

@@ -37,7 +37,6 @@ def running() -> Iterator[Running]:
         for node in cluster.nodes:
             configure(node, workers=0, raft={"election_timeout": "8s"}, seal={"quorum_loss_grace": "60s"})
         configure(cluster.nodes[0], workers=WORKERS)
-        cluster.nodes[0].environment["PYTHONSAFEPATH"] = "1"  # bypasses the fork server, which would not load a mutant
 
     with running_cluster(3, prepare) as running:
         with running.client(running.cluster.nodes[2].api_address) as third:
