@@ -6,6 +6,7 @@ import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import Any, NamedTuple
 
 import msgspec
@@ -186,9 +187,12 @@ class Value(NamedTuple):
     is_default: bool
 
 
+_list_fields = cache(msgspec.structs.fields)  # msgspec evaluates every annotation in each call
+
+
 def read_values(section: msgspec.Struct, prefix: str = "") -> Iterator[Value]:
     """Yield the cluster settings of a configuration, except those of its absent sections."""
-    for field in msgspec.structs.fields(section):
+    for field in _list_fields(type(section)):
         key = prefix + field.name
         value = getattr(section, field.name)
         if key in CLUSTER_SETTINGS:
