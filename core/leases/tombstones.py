@@ -35,14 +35,16 @@ def save(txn: Transaction, prefix: str, tombstone: Tombstone) -> None:
     records.save(txn, _path(prefix), tombstone)
 
 
+async def find(txn: Transaction, prefix: str) -> Tombstone | None:
+    """Return the tombstone of a removed prefix, if it has one."""
+    with suppress(BadRecord):  # a KV secret can have any name
+        return await txn.unchecked(records.find(txn, _path(prefix), Tombstone))
+    return None
+
+
 async def load_all(txn: Transaction, dropping: Iterable[str]) -> list[Tombstone]:
     """Return the tombstones of those removed prefixes that have one."""
-    found = []
-    async for prefix in paced(dropping):
-        with suppress(BadRecord):  # a KV secret can have any name
-            if (tombstone := await txn.unchecked(records.find(txn, _path(prefix), Tombstone))) is not None:
-                found.append(tombstone)
-    return found
+    return [tombstone async for prefix in paced(dropping) if (tombstone := await find(txn, prefix)) is not None]
 
 
 def is_tombstone(path: str) -> bool:

@@ -15,9 +15,10 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.common import json_codec
-from holdfast.core.leases import revocation_jobs, store
+from holdfast.core.leases import revocation_jobs, store, tombstones
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.store import LEASES_PREFIX
+from holdfast.core.mounts.scope import MOUNT_DATA
 from holdfast.core.mounts.table import BINARY_TYPE, Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import attention, deleted_connections, records
@@ -100,6 +101,7 @@ class Comparison:
             async for lease_id in scan_tree(self._replaced(), f"{LEASES_PREFIX}/entry"):
                 with self._tolerating_errors():
                     await self._keep_lease(lease_id)
+            await self._keep_removals()
 
     @contextmanager
     def _tolerating_errors(self) -> Iterator[None]:
@@ -205,6 +207,14 @@ class Comparison:
         )
         self._add(deletions)
 
+    async def _keep_removals(self) -> None:
+        """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
+        restored = {mount.prefix async for mount in _removed_mounts(self._snapshot())} | self._restored_mounts.keys()
+        async for mount in _removed_mounts(self._replaced()):
+            with self._tolerating_errors():
+                if mount.prefix not in restored and await self._replaced().list(mount.prefix, limit=1):
+                    await self._retain(mount)
+
     async def _keep_lease(self, lease_id: str) -> None:
         if await self._snapshot().probe(f"{LEASES_PREFIX}/entry/{lease_id}"):
             return
@@ -272,6 +282,21 @@ async def _mounts(txn: Transaction) -> AsyncIterator[MountRef]:
         table = await find_mount_table(txn, scope)
         for path, mount in () if table is None else table.mounts.items():
             yield MountRef(prefix=mount.records(scope), kind=mount.kind, type=mount.type, path=scope.path + path)
+
+
+async def _removed_mounts(txn: Transaction) -> AsyncIterator[MountRef]:
+    """Yield the removed mounts that wait for revocations in other clusters. Their types are not recorded."""
+    namespaces = await stored_namespaces(txn)
+    async for prefix in paced(namespaces.dropping):
+        if (tombstone := await tombstones.find(txn, prefix)) and tombstone.is_replicated:
+            for uuid in tombstone.mounts:
+                path = f"{tombstone.path}{uuid}/"  # `find_path` needs a path inside the namespace
+                yield MountRef(prefix=f"{prefix}/{MOUNT_DATA}/{uuid}", kind=Kind.SECRET, type="", path=path)
+    async for scope in paced(namespaces.scopes()):
+        table = await find_mount_table(txn, scope)
+        async for prefix in paced(() if table is None else table.dropping):
+            if (tombstone := await tombstones.find(txn, prefix)) and tombstone.is_replicated:
+                yield MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=tombstone.path)
 
 
 async def _load_account(

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY
 from holdfast.core.background.garbage_collection import remove_below
 from holdfast.core.imports.state import check_activated
+from holdfast.core.leases import tombstones
 from holdfast.core.leases.engine_calls import LeaseHooks
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.synchronous import claim, revoke_now
@@ -204,6 +205,11 @@ class RepairEngine:
         table = await mount_table(txn, ROOT)  # its own namespace may not exist
         if prefix not in table.dropping:
             txn.put(ROOT.shared(MOUNTS_NAME), MountTable(table.mounts, (*table.dropping, prefix)).encode())
+        if prefix.startswith("shared/"):  # so that another restore finds the unfinished removal
+            tombstone = tombstones.Tombstone(
+                path=retained.mount.path, mounts=(retained.mount.uuid,), is_replicated=True
+            )
+            tombstones.save(txn, prefix, tombstone)
 
 
 def _delete(txn: Transaction, finding_id: str) -> None:

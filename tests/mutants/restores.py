@@ -8,6 +8,12 @@ _TEST = "tests/unit/core/restore/test_restore_repair.py::test_"
 
 MUTANTS = (
     Mutant(
+        "restore_forgets_unfinished_removals",
+        "a secondary can never revoke the credentials of a mount that was enabled and disabled after the snapshot",
+        Edit(_COMPARISON, "Comparison.run", "await self._keep_removals()", "None"),
+        (f"{_TEST}unfinished_removal_of_a_later_mount_survives_restores",),
+    ),
+    Mutant(
         "restore_forgets_later_leases",
         "a credential that was issued after the snapshot works forever",
         Edit(_COMPARISON, "Comparison.run", "await self._keep_lease(lease_id)", "None"),

@@ -345,15 +345,65 @@ def test_mount_that_is_disabled_again_after_a_restore_waits_for_the_secondary() 
     run(test, 2)
 
 
-@pytest.mark.parametrize("namespace", ["", "team/"])
-def test_retained_mount_stays_behind_a_paths_filter(namespace: str) -> None:
+REMOVALS = [("", "sys/mounts/later"), ("team/", "team/sys/mounts/later"), ("team/", "sys/namespaces/team")]
+"""The namespace of the mount `later`, and a path whose deletion removes it."""
+
+
+async def remove_while_disconnected(site: Site, secondary: Site, path: str) -> None:
+    site.disconnect(secondary)
+    with pytest.raises(HoldfastError, match="the removal took effect"):
+        await site.cluster.request("delete", path, token=site.token, timeout_s=30)
+
+
+@pytest.mark.parametrize("restores", [1, 2])
+@pytest.mark.parametrize(("namespace", "removal"), REMOVALS)
+def test_unfinished_removal_of_a_later_mount_survives_restores(namespace: str, removal: str, restores: int) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/namespaces/team")
+        await site.write(f"{namespace}sys/mounts/later", type="database")
+        await connect(site, f"{namespace}later", "second", "retained")
+        await asyncio.sleep(2)
+        login = await issue(secondary, f"{namespace}later")
+        await remove_while_disconnected(site, secondary, removal)
+        for _ in range(restores):  # each repair leaves an unfinished removal again
+            await restore(site, snapshot)
+            assert not await repair(site)
+        assert servers.accept(login)
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not servers.accept(login)
+        assert "config/retained" not in str(await walk(begin(site), "shared"))
+
+    run(test, 2)
+
+
+def test_removal_that_the_snapshot_has_begun_needs_no_repair() -> None:
+    async def test(servers: Servers, _snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        login = await issue(secondary)
+        await remove_while_disconnected(site, secondary, "sys/mounts/db")
+        await restore(site, await save(site))
+        assert await reported(site) == []
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not servers.accept(login)
+
+    run(test, 2)
+
+
+@pytest.mark.parametrize(("namespace", "removal"), [("", ""), ("team/", ""), *REMOVALS])
+def test_retained_mount_stays_behind_a_paths_filter(namespace: str, removal: str) -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
         await secondary.follow(site, PERFORMANCE)
         await site.write("sys/namespaces/team")
         await site.write(f"{namespace}sys/mounts/later", type="database")
         await site.write(f"{PERFORMANCE}/primary/paths-filter/paris", mode="deny", paths=[f"{namespace}later/"])
         await connect(site, f"{namespace}later", "second", "denied")
+        if removal:
+            await remove_while_disconnected(site, secondary, removal)
         await restore(site, snapshot)
+        site.cluster.network.cut.clear()
         await asyncio.sleep(60)
         await restore(site, snapshot)  # the secondary copies again, under the updated rules
         await asyncio.sleep(30)
