@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.released import install
 from support.running import Running, configure, eventually, eventually_passes, running_cluster
 from support.servers.vault_server import vault_command
 from support.subscriptions import SUBSCRIBE, grant
@@ -107,6 +108,25 @@ def test_every_node_sends_the_same_event_without_the_value(running: Running) -> 
     }
     for node in running.cluster.nodes:
         eventually(lambda node=node: running.metric(node, "holdfast_watches") == 0, "the subscription is released")
+
+
+@pytest.mark.exhaustive
+def test_upgraded_follower_reports_the_writes_of_a_leader_without_events() -> None:
+    with running_cluster(3, lambda cluster: [install(node, "0.5.0") for node in cluster.nodes]) as running:
+        leader = running.cluster.wait_serving()
+        follower = next(node for node in running.cluster.nodes if node is not leader)
+        follower.kill()
+        install(follower, None)
+        running.restart([follower])
+        token = create_token(running, SUBSCRIBE, grant("secret/*"))
+        with running.client(follower.api_address) as client:
+            eventually(lambda: client.logical.read("sys/mounts"), "the follower serves")
+        with subscribe(running, follower, token=token) as socket, running.client(leader.api_address) as client:
+            client.kv.put("app", {"a": "1"})
+            client.kv.put("app", {"a": "2"})
+            events = [json.loads(socket.receive())["data"]["event"]["metadata"] for _ in range(2)]
+        assert [event["current_version"] for event in events] == ["1", "2"]
+        assert {event["path"] for event in events} == {"secret/data/app"}
 
 
 def test_vault_command_prints_the_selected_events_as_lines(running: Running, tmp_path: Path) -> None:
