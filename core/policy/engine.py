@@ -169,8 +169,6 @@ class _Policies:
             raise InvalidArgument(f"{insecure.FORBIDDEN}; {unmatchable[0]}", field="policy")
         await check_parsable_by_all_nodes(view, rules)
         ignored = sorted({word for rule in rules for word in rule.ignored})
-        if words := sorted({word for rule in rules for word in rule.words_of_level_2}):
-            (await view.feature_level()).require(FeatureLevel.V0_3, f"a policy with {', '.join(words)}")
         if "/" in name:  # older nodes can neither list nor delete the policy
             (await view.feature_level()).require(FeatureLevel.V0_3, 'a policy name with "/"')
         view.put(f"{POLICY_FOLDER}/{name}", encode_policy(text))

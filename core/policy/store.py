@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
 from typing import Any, TypeVar
@@ -242,13 +242,24 @@ def policy_text(name: str, record: bytes | None) -> str | None:
     return stored.text
 
 
+def list_level_requirements(rule: Rule) -> Iterator[tuple[FeatureLevel, str]]:
+    """Yield each part of a rule that older nodes cannot parse, with the feature level that excludes those nodes."""
+    if rule.needs_level_5:
+        yield FeatureLevel.V0_6, f"a rule with {LIST_FILTER_KEY}"
+    if rule.needs_level_3:
+        yield (
+            FeatureLevel.V0_4,
+            'a rule with an unknown template, or with both or neither of "policy" and "capabilities"',
+        )
+    if rule.words_of_level_2:
+        yield FeatureLevel.V0_3, f"a policy with {', '.join(sorted(rule.words_of_level_2))}"
+
+
 async def check_parsable_by_all_nodes(view: StorageView, rules: Sequence[Rule]) -> None:
     """Raise FailedPrecondition if the cluster may still have a node that cannot parse one of the rules."""
-    if line := next((rule.line for rule in rules if rule.needs_level_3), 0):
-        what = f'a rule with an unknown template, or with both or neither of "policy" and "capabilities" (line {line})'
-        (await view.feature_level()).require(FeatureLevel.V0_4, what)
-    if line := next((rule.line for rule in rules if rule.needs_level_5), 0):
-        (await view.feature_level()).require(FeatureLevel.V0_6, f"a rule with {LIST_FILTER_KEY} (line {line})")
+    for rule in rules:
+        for needed, feature in list_level_requirements(rule):
+            (await view.feature_level()).require(needed, f"{feature} (line {rule.line})")
 
 
 def encode_policy(text: str) -> bytes:

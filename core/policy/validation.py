@@ -20,8 +20,9 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.rules import Rule
-from holdfast.core.policy.store import StoredPolicies
-from holdfast.proto.errors import InvalidArgument
+from holdfast.core.policy.store import StoredPolicies, list_level_requirements
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 PROBLEMS_MAX = 50
@@ -57,18 +58,22 @@ async def _validate(policies: StoredPolicies, ctx: HandlerContext, view: Storage
         assert isinstance(view, Transaction)
         accessors = {mount.accessor for mount in (await mount_table(view, ctx.scope)).mounts.values()}
         kv_paths = {rule.pattern: await locate_kv_path(view, ctx.scope, rule.pattern) async for rule in paced(rules)}
-        problems = await ctx.compute(partial(_check, text, rules, accessors, kv_paths))
+        problems = await ctx.compute(partial(_check, text, rules, accessors, kv_paths, await view.feature_level()))
     return Response(data={"valid": all(problem["severity"] != "error" for problem in problems), "problems": problems})
 
 
 def _check(
-    text: str, rules: Sequence[Rule], accessors: Container[str], kv_paths: Mapping[str, KvPath | None]
+    text: str,
+    rules: Sequence[Rule],
+    accessors: Container[str],
+    kv_paths: Mapping[str, KvPath | None],
+    level: FeatureLevel,
 ) -> list[dict[str, Any]]:
     if not text.strip():
         return [_describe("error", 0, "the policy is empty")]
     if not rules:
         return [_describe("warning", 0, "the policy has no rules, so it allows nothing")]
-    errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors))
+    errors = (_describe("error", rule.line, error) for rule in rules for error in _find_errors(rule, accessors, level))
     warnings = (
         _describe("warning", rule.line, warning)
         for rule in rules
@@ -77,12 +82,17 @@ def _check(
     return sorted((*islice(errors, PROBLEMS_MAX), *islice(warnings, PROBLEMS_MAX)), key=lambda item: item["line"])
 
 
-def _find_errors(rule: Rule, accessors: Container[str]) -> Iterator[str]:
+def _find_errors(rule: Rule, accessors: Container[str], level: FeatureLevel) -> Iterator[str]:
     """Yield the reasons for which a write would reject a rule that parses."""
     if rule.conditions is not None and any(zone_of(window.zone) is None for window in rule.conditions.windows):
         yield "allowed_times contains an unknown time zone"
     if insecure.is_forbidden():
         yield from unmatchable_rules((rule,), accessors)
+    for needed, feature in list_level_requirements(rule):
+        try:
+            level.require(needed, feature)
+        except FailedPrecondition as error:
+            yield error.message
 
 
 def _find_warnings(rule: Rule, accessors: Container[str], kv_paths: Mapping[str, KvPath | None]) -> Iterator[str]:
