@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from typing import Any
 from uuid import UUID
@@ -18,8 +18,8 @@ from holdfast.common import json_codec
 from holdfast.core.leases import revocation_jobs, store, tombstones
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.mounts.scope import MOUNT_DATA
-from holdfast.core.mounts.table import BINARY_TYPE, Kind, find_mount_table
+from holdfast.core.mounts.scope import MOUNT_DATA, Scope
+from holdfast.core.mounts.table import BINARY_TYPE, Kind, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import attention, deleted_connections, records
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
@@ -48,6 +48,9 @@ ADDED_BYTES_MAX = 256 * 1024 * 1024
 
 Begin = Callable[[], Transaction]
 """Begins a transaction on one of the states. Each is used briefly, because it retains what it reads."""
+
+Guard = Callable[[], AbstractContextManager[None]]
+"""Surrounds the reading of one mount table. If it suppresses an error, that table is skipped."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -86,7 +89,7 @@ class Comparison:
             self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
             mounts: dict[str, MountRef] = {}
             with self._tolerating_errors():
-                async for mount in _mounts(self._replaced()):
+                async for mount in _mounts(self._replaced(), self._tolerating_errors):
                     mounts[mount.prefix] = mount
             mounts |= self._restored_mounts
             await self._compare_passwords(mounts)
@@ -210,7 +213,7 @@ class Comparison:
     async def _keep_removals(self) -> None:
         """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
         restored = {mount.prefix async for mount in _removed_mounts(self._snapshot())} | self._restored_mounts.keys()
-        async for mount in _removed_mounts(self._replaced()):
+        async for mount in _removed_mounts(self._replaced(), self._tolerating_errors):
             with self._tolerating_errors():
                 if mount.prefix not in restored and await self._replaced().list(mount.prefix, limit=1):
                     await self._retain(mount)
@@ -277,14 +280,22 @@ async def record_names(txn: Transaction, mount: MountRef, declared: RotatedRecor
         yield ""
 
 
-async def _mounts(txn: Transaction) -> AsyncIterator[MountRef]:
+async def _tables(txn: Transaction, guard: Guard) -> AsyncIterator[tuple[Scope, MountTable]]:
     async for scope in paced((await stored_namespaces(txn)).scopes()):
-        table = await find_mount_table(txn, scope)
-        for path, mount in () if table is None else table.mounts.items():
+        table = None
+        with guard():
+            table = await find_mount_table(txn, scope)
+        if table is not None:
+            yield scope, table
+
+
+async def _mounts(txn: Transaction, guard: Guard = nullcontext) -> AsyncIterator[MountRef]:
+    async for scope, table in _tables(txn, guard):
+        for path, mount in table.mounts.items():
             yield MountRef(prefix=mount.records(scope), kind=mount.kind, type=mount.type, path=scope.path + path)
 
 
-async def _removed_mounts(txn: Transaction) -> AsyncIterator[MountRef]:
+async def _removed_mounts(txn: Transaction, guard: Guard = nullcontext) -> AsyncIterator[MountRef]:
     """Yield the removed mounts that wait for revocations in other clusters. Their types are not recorded."""
     namespaces = await stored_namespaces(txn)
     async for prefix in paced(namespaces.dropping):
@@ -292,9 +303,8 @@ async def _removed_mounts(txn: Transaction) -> AsyncIterator[MountRef]:
             for uuid in tombstone.mounts:
                 path = f"{tombstone.path}{uuid}/"  # `find_path` needs a path inside the namespace
                 yield MountRef(prefix=f"{prefix}/{MOUNT_DATA}/{uuid}", kind=Kind.SECRET, type="", path=path)
-    async for scope in paced(namespaces.scopes()):
-        table = await find_mount_table(txn, scope)
-        async for prefix in paced(() if table is None else table.dropping):
+    async for _, table in _tables(txn, guard):
+        async for prefix in paced(table.dropping):
             if (tombstone := await tombstones.find(txn, prefix)) and tombstone.is_replicated:
                 yield MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=tombstone.path)
 

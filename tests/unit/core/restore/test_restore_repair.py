@@ -12,6 +12,8 @@ from support.replication_sim.database import PLUGIN, Database
 from support.restored_sites import REPAIR, read, repair, reported, restore, run_with_plugins, save
 from support.simulated_sites import PERFORMANCE, Site
 
+from holdfast.core.mounts.table import MOUNTS_NAME
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.core.plugin.walking import walk
 from holdfast.core.restore import engine
@@ -374,6 +376,31 @@ def test_unfinished_removal_of_a_later_mount_survives_restores(namespace: str, r
         await asyncio.sleep(120)
         assert not servers.accept(login)
         assert "config/retained" not in str(await walk(begin(site), "shared"))
+
+    run(test, 2)
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_unreadable_mount_table_hides_no_other_namespace(is_removed: bool) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/namespaces/damaged")
+        await site.write("sys/namespaces/team")
+        await site.write("team/sys/mounts/later", type="database")
+        await connect(site, "team/later", "second")
+        await asyncio.sleep(2)
+        login = await issue(secondary, "team/later")
+        if is_removed:
+            await remove_while_disconnected(site, secondary, "team/sys/mounts/later")
+        txn = begin(site)
+        scope = (await stored_namespaces(txn)).locate("", "damaged/sys").scope
+        txn.put(scope.shared(MOUNTS_NAME), b"damaged")
+        await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
+        await restore(site, snapshot)
+        assert "could not read" in (await repair(site))[-1]
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not servers.accept(login)
 
     run(test, 2)
 
