@@ -77,6 +77,8 @@ class Comparison:
         self._random_bytes = random_bytes
         self._added_bytes = 0
         self._restored_mounts: dict[str, MountRef] = {}
+        self._restored_removals: set[str] = set()
+        """The prefixes of the mounts whose removal the snapshot has begun."""
         self._retained: dict[str, MountRef] = {}
         """Where the replaced storage of a mount is retained, by its own prefix."""
         self._is_unchanged: dict[str, bool] = {}
@@ -87,6 +89,8 @@ class Comparison:
         """Fill `writes`. Raises only Sealed."""
         with self._tolerating_errors():
             self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
+            with self._tolerating_errors():
+                self._restored_removals = {mount.prefix async for mount in _removed_mounts(self._snapshot())}
             mounts: dict[str, MountRef] = {}
             with self._tolerating_errors():
                 async for mount in _mounts(self._replaced(), self._tolerating_errors):
@@ -199,6 +203,8 @@ class Comparison:
         """Keep what a mount's leases need. Those of performance secondaries are unknown, and outlive the restore."""
         if not self._plugins.revokes_externally(mount):
             return
+        if await self._snapshot_finishes_removal(mount):
+            return
         if mount.prefix not in self._restored_mounts:
             await self._retain(mount)
             return
@@ -210,9 +216,15 @@ class Comparison:
         )
         self._add(deletions)
 
+    async def _snapshot_finishes_removal(self, mount: MountRef) -> bool:
+        """Return whether the snapshot is removing a mount, and has the records that `_retain` would keep."""
+        if mount.prefix not in self._restored_removals or mount.prefix in self._logins:
+            return False
+        return await _read_mount(self._replaced, mount) == await _read_mount(self._snapshot, mount)
+
     async def _keep_removals(self) -> None:
         """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
-        restored = {mount.prefix async for mount in _removed_mounts(self._snapshot())} | self._restored_mounts.keys()
+        restored = self._restored_removals | self._restored_mounts.keys()
         async for mount in _removed_mounts(self._replaced(), self._tolerating_errors):
             with self._tolerating_errors():
                 if mount.prefix not in restored and await self._replaced().list(mount.prefix, limit=1):

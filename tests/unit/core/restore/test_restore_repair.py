@@ -405,6 +405,27 @@ def test_unreadable_mount_table_hides_no_other_namespace(is_removed: bool) -> No
     run(test, 2)
 
 
+@pytest.mark.parametrize(("namespace", "removal"), REMOVALS)
+def test_return_to_the_safety_copy_resumes_a_removal_without_a_repair(namespace: str, removal: str) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/namespaces/team")
+        await site.write(f"{namespace}sys/mounts/later", type="database")
+        await connect(site, f"{namespace}later", "second")
+        await asyncio.sleep(2)
+        login = await issue(secondary, f"{namespace}later")
+        await remove_while_disconnected(site, secondary, removal)
+        await restore(site, snapshot)
+        (copy,) = (await read(site, "sys/storage/raft/safety-copies"))["copies"]
+        await restore(site, Path(copy["path"]).read_bytes())
+        assert await reported(site) == []
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not servers.accept(login)
+
+    run(test, 2)
+
+
 def test_removal_that_the_snapshot_has_begun_needs_no_repair() -> None:
     async def test(servers: Servers, _snapshot: bytes, site: Site, secondary: Site) -> None:
         await secondary.follow(site, PERFORMANCE)
