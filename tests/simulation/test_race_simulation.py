@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 from support.races.interleaving import Interleaver
-from support.races.run import AREAS, case_of, run_case, run_races
+from support.races.run import AREAS, case_of, run_case, run_races, run_seed
 from support.races.script import record
 from support.races.world import Place, World
 
@@ -29,6 +29,14 @@ def test_interrupted_handler_has_a_serial_result(seed: int) -> None:
     result = run_case(*case_of(seed), seed, partial(run_races, subjects=4))
     assert not result.violation, result.report()
     assert result.counts["compared with serial orders"]
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("seed", [411, 631])
+def test_repeated_external_deletion_reaches_the_serial_result_later(seed: int) -> None:
+    result = run_seed(seed)
+    assert not result.violation, result.report()
+    assert result.counts["compared after settling"]
 
 
 def test_run_without_an_interruption_is_not_counted_as_compared(monkeypatch: pytest.MonkeyPatch) -> None:

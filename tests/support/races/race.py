@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import enum
 from collections import defaultdict
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from support.races.facts import Fact, differences, flatten
@@ -26,6 +26,9 @@ LOCK_WAIT_S = 0.15
 
 ATTEMPTS = 5
 """How often a difference must recur. A short random value can be the same in several runs by chance."""
+
+SETTLE_S = 3600
+"""How long periodic work may take to finish an external change that a conflict made it repeat."""
 
 
 class Order(enum.StrEnum):
@@ -66,7 +69,9 @@ class Race:
     subject_commits: int
     rival: Step
     rival_target: Cluster
-    _serial_results: defaultdict[str, list[list[Fact]]] = field(default_factory=lambda: defaultdict(list))
+    next_round_s: int = 0
+    """The time between the race and the job's next round, after which the results are compared."""
+    _serial_results: defaultdict[str, list[list[Fact]]] = field(init=False, default_factory=lambda: defaultdict(list))
     _running_rival: asyncio.Task[Any] | None = None
 
     async def find_rival_writes(self) -> set[bytes]:
@@ -81,13 +86,21 @@ class Race:
             result = await self._run_interleaved(position)
             if result is None:
                 return
+            has_external_effect = self._has_external_effect()
             if await self._is_serial(result, repetitions=2 + attempt):
                 self.world.counts["compared with serial orders"] += 1
                 return
+        if self.subject == "periodic work" and has_external_effect and not self.next_round_s:
+            self.world.counts["compared after settling"] += 1
+            await replace(self, next_round_s=SETTLE_S).check(position)
+            return
         for order, results in self._serial_results.items():
             for difference in differences(result, results)[:12]:
                 self.world.trace.add(f"    compared with {order}, {difference:.250}")
         raise Violation(f"serial order: none explains {self.rival} after read {position} of {self.subject}")
+
+    def _has_external_effect(self) -> bool:
+        return vars(self.world.area.external) != self.state.external
 
     async def _is_serial(self, result: list[Fact], repetitions: int) -> bool:
         orders = [order for order in Order if order is not Order.BETWEEN or self.subject_commits > 1]
@@ -128,7 +141,7 @@ class Race:
 
         world.interleaver.begin({position: pause})
         result = await self._run_to_end()
-        has_revoked = self.subject == "leases" and vars(world.area.external) != self.state.external
+        has_revoked = self.subject == "leases" and self._has_external_effect()
         if is_comparable and not has_revoked:
             return result
         await run_subject(world, self.subject)  # both must still be able to read what they have left
@@ -155,6 +168,7 @@ class Race:
         rival_outcome = await (self._running_rival or self._run_rival())
         self._running_rival = None
         if isinstance(self.subject, str):  # a job may leave work for its next round
+            self.world.now_s += self.next_round_s
             await self.world.run_job(self.subject)
         self.world.raise_violations()
         facts = list(flatten({"subject": outcome, "rival": rival_outcome}))
