@@ -68,6 +68,7 @@ def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
         "RABBITMQ_CONFIG_FILE": f"{folder}/rabbitmq.conf", "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/plugins",
         "RABBITMQ_MNESIA_BASE": f"{folder}/data", "RABBITMQ_LOG_BASE": f"{folder}/log",
         "RABBITMQ_NODENAME": f"rabbit{web}@localhost", "RABBITMQ_DIST_PORT": str(between),
+        "RUNNING_UNDER_SYSTEMD": "true",  # the start script then execs the broker, so that it can be killed
         # Erlang's name server would otherwise daemonize, listen on all addresses and outlive the test.
         "ERL_EPMD_ADDRESS": "127.0.0.1", "ERL_EPMD_PORT": str(names),
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +S 2:2",
@@ -76,8 +77,8 @@ def rabbitmq(folder: Path) -> Iterator[RabbitMq]:
         log = stack.enter_context((folder / "out.log").open("wb"))
         for command in (["epmd"], [program]):
             process = subprocess.Popen(command, env=environment, cwd=folder, stdout=log, stderr=log)
-            stack.callback(process.wait, 60)
-            stack.callback(process.terminate)
+            stack.callback(process.wait)
+            stack.callback(process.kill)
         server, end = RabbitMq(f"http://127.0.0.1:{web}"), time.monotonic() + 240
         while True:
             try:
