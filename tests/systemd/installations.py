@@ -35,7 +35,9 @@ def build_last_release(current: Path, directory: Path) -> Path:
     copy_tree(current, directory)
     (package,) = directory.glob("lib/*/site-packages/holdfast")
     shutil.rmtree(package)
-    shutil.copytree(source_path(LAST_RELEASE) / "holdfast", package, ignore=shutil.ignore_patterns("chaos"))
+    shutil.copytree(
+        source_path(LAST_RELEASE) / "holdfast", package, ignore=shutil.ignore_patterns("chaos", "__pycache__")
+    )
     subprocess.run([directory / "bin/python", "-m", "compileall", "-q", package], check=True)
     subprocess.run(["sed", "-i", f"1s|{NEW}|/opt/holdfast|", *directory.glob("bin/holdfast*")], check=True)
     return directory
