@@ -203,11 +203,13 @@ class Comparison:
         """Keep what a mount's leases need. Those of performance secondaries are unknown, and outlive the restore."""
         if not self._plugins.revokes_externally(mount):
             return
-        if await self._snapshot_finishes_removal(mount):
-            return
-        if mount.prefix not in self._restored_mounts:
+        if not self._snapshot_has_storage(mount):
             await self._retain(mount)
             return
+        if mount.prefix in self._restored_removals:
+            for declared in self._plugins.hooks(mount).external_state.rotated:
+                if declared.login_fields:
+                    await self._keep_logins(mount, declared)
         for folder in self._plugins.hooks(mount).external_state.lease_folders:
             prefix = f"{mount.prefix}/{folder}"
             self._add(_below(prefix, await _read_tree(self._replaced, prefix)))
@@ -216,18 +218,29 @@ class Comparison:
         )
         self._add(deletions)
 
-    async def _snapshot_finishes_removal(self, mount: MountRef) -> bool:
-        """Return whether the snapshot is removing a mount, and has the records that `_retain` would keep."""
-        if mount.prefix not in self._restored_removals or mount.prefix in self._logins:
-            return False
-        return await _read_mount(self._replaced, mount) == await _read_mount(self._snapshot, mount)
+    def _snapshot_has_storage(self, mount: MountRef) -> bool:
+        return mount.prefix in self._restored_mounts or mount.prefix in self._restored_removals
+
+    async def _keep_logins(self, mount: MountRef, declared: RotatedRecords[Any]) -> None:
+        """Give later root credentials to a mount that the snapshot is removing, because no repair reaches it."""
+        async for name in record_names(self._replaced(), mount, declared):
+            path = declared.path + name
+            snapshot = self._snapshot().view(mount.prefix)
+            stored = await records.find(snapshot, path, declared.record_type)
+            if stored is None and await snapshot.list(f"{deleted_connections.FOLDER}/{path}", limit=1):
+                continue  # its leases use the deleted connection
+            repaired = self._logins.get(mount.prefix, {}).get(path)
+            encoded = repaired or await self._replaced().get(f"{mount.prefix}/{path}")
+            newer = records.decoded(declared.record_type, encoded)
+            if stored is None or declared.account(stored) == declared.account(newer):
+                merged = with_fields(stored, newer, *declared.login_fields)
+                self._add({f"{mount.prefix}/{path}": msgspec.msgpack.encode(merged)})
 
     async def _keep_removals(self) -> None:
         """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
-        restored = self._restored_removals | self._restored_mounts.keys()
         async for mount in _removed_mounts(self._replaced(), self._tolerating_errors):
             with self._tolerating_errors():
-                if mount.prefix not in restored and await self._replaced().list(mount.prefix, limit=1):
+                if not self._snapshot_has_storage(mount) and await self._replaced().list(mount.prefix, limit=1):
                     await self._retain(mount)
 
     async def _keep_lease(self, lease_id: str) -> None:
@@ -254,7 +267,7 @@ class Comparison:
 
     async def _snapshot_can_revoke(self, mount: MountRef, lease: LeaseEntry) -> bool:
         """Return whether the restored mount reaches the lease's server. Another server would report success too."""
-        if mount.prefix not in self._restored_mounts:
+        if not self._snapshot_has_storage(mount):
             return False
         if mount.type == BINARY_TYPE:  # its process has only the mount's own storage
             return True
@@ -273,7 +286,7 @@ class Comparison:
         if mount.prefix in self._retained:
             return self._retained[mount.prefix]
         retained = mount
-        if mount.prefix in self._restored_mounts:
+        if self._snapshot_has_storage(mount):
             retained = replace(mount, prefix=f"{PREFIX}/{COPIES}/{UUID(bytes=self._random_bytes(16), version=4)}")
         local, own = await _read_mount(self._replaced, mount)
         own |= self._logins.get(mount.prefix, {})

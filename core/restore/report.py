@@ -129,7 +129,11 @@ async def _choose_action(plugins: Declarations, txn: Transaction, change: Change
     declared = plugins.find(change)
     if declared is None:
         return Action.MANUAL, "its password changed after the snapshot, and this node lacks its plugin"
+    reset = "if its password was rotated, reset that in the external system"
+    mount_is_missing = Action.MANUAL, f"its mount no longer exists: {reset}"
     if change.newer is None:
+        if await change.mount.find_path(txn) is None:
+            return mount_is_missing
         detail = "it was deleted or replaced after the snapshot, so its password may be outdated"
         if declared.rotate is not None:
             return Action.ROTATE, detail
@@ -137,10 +141,9 @@ async def _choose_action(plugins: Declarations, txn: Transaction, change: Change
     if declared.adopt is None:
         return Action.MANUAL, "it was rotated after the snapshot: restore it from the safety copy, or rotate it"
     stored = None if change.restored is None else await records.find(txn, change.path, declared.record_type)
-    reset = "if its password was rotated, reset that in the external system"
     if stored is None:
         if await change.mount.find_path(txn) is None:
-            return Action.MANUAL, f"its mount no longer exists: {reset}"
+            return mount_is_missing
         return Action.RECREATE, "it was created after the snapshot"
     if declared.account(stored) != declared.account(records.decoded(declared.record_type, change.newer)):
         return Action.MANUAL, f"it used another account after the snapshot: {reset}"

@@ -426,6 +426,67 @@ def test_return_to_the_safety_copy_resumes_a_removal_without_a_repair(namespace:
     run(test, 2)
 
 
+def test_resumed_removal_keeps_the_connection_that_an_earlier_restore_replaced() -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await connect(site, "db", "second")
+        await asyncio.sleep(2)
+        at_second = await issue(secondary)
+        await remove_while_disconnected(site, secondary, "sys/mounts/db")
+        during_removal = await save(site)
+        await restore(site, snapshot)
+        at_first = await issue(site)
+        await restore(site, during_removal)
+        await repair(site)
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not servers.accept(at_first)
+        assert not servers.accept(at_second)
+
+    run(test, 2)
+
+
+@pytest.mark.parametrize("change", ["earlier rotation", "deleted connection", "later rotation", "later connection"])
+def test_resumed_removal_logs_in_with_the_current_root_password(change: str) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        logins = [await issue(secondary)]
+        if not change.startswith("later"):
+            await site.write("db/rotate-root/main")
+        if change == "deleted connection":
+            await site.cluster.request("delete", "db/config/main", token=site.token)
+        await remove_while_disconnected(site, secondary, "sys/mounts/db")
+        during_removal = await save(site)
+        await restore(site, snapshot)
+        if change == "later rotation":
+            await site.write("db/rotate-root/main")
+        if change == "later connection":
+            await connect(site, "db", "second", "other")
+            site.cluster.network.cut.clear()
+            await asyncio.sleep(60)
+            logins.append(await issue(secondary))
+        assert all(map(servers.accept, logins))
+        await restore(site, during_removal)
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not any(map(servers.accept, logins))
+
+    run(test, 2)
+
+
+def test_unknown_password_of_a_removed_mount_is_left_to_the_operator() -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.cluster.request("delete", "sys/mounts/db", token=site.token, timeout_s=30)
+        await asyncio.sleep(30)
+        await restore(site, snapshot)
+        assert [finding["action"] for finding in (await read(site, REPAIR))["findings"]] == ["verify", "rotate"]
+        await remove_while_disconnected(site, secondary, "sys/mounts/db")
+        assert [finding["action"] for finding in (await read(site, REPAIR))["findings"]] == ["manual", "manual"]
+
+    run(test, 2)
+
+
 def test_removal_that_the_snapshot_has_begun_needs_no_repair() -> None:
     async def test(servers: Servers, _snapshot: bytes, site: Site, secondary: Site) -> None:
         await secondary.follow(site, PERFORMANCE)
