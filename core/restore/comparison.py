@@ -206,10 +206,6 @@ class Comparison:
         if not self._snapshot_has_storage(mount):
             await self._retain(mount)
             return
-        if mount.prefix in self._restored_removals:
-            for declared in self._plugins.hooks(mount).external_state.rotated:
-                if declared.login_fields:
-                    await self._keep_logins(mount, declared)
         for folder in self._plugins.hooks(mount).external_state.lease_folders:
             prefix = f"{mount.prefix}/{folder}"
             self._add(_below(prefix, await _read_tree(self._replaced, prefix)))
@@ -217,20 +213,27 @@ class Comparison:
             self._replaced().view(mount.prefix), self._snapshot().view(mount.prefix)
         )
         self._add(deletions)
+        if mount.prefix in self._restored_removals:
+            for declared in self._plugins.hooks(mount).external_state.rotated:
+                if declared.login_fields:
+                    await self._keep_logins(mount, declared, deletions)
 
     def _snapshot_has_storage(self, mount: MountRef) -> bool:
         return mount.prefix in self._restored_mounts or mount.prefix in self._restored_removals
 
-    async def _keep_logins(self, mount: MountRef, declared: RotatedRecords[Any]) -> None:
+    async def _keep_logins(self, mount: MountRef, declared: RotatedRecords[Any], deletions: dict[str, bytes]) -> None:
         """Give later root credentials to a mount that the snapshot is removing, because no repair reaches it."""
-        async for name in record_names(self._replaced(), mount, declared):
-            path = declared.path + name
+        logins = self._logins.get(mount.prefix, {})
+        paths = {declared.path + name async for name in record_names(self._replaced(), mount, declared)}
+        paths.update(path for path in logins if path.startswith(declared.path))
+        async for path in paced(sorted(paths)):
             snapshot = self._snapshot().view(mount.prefix)
             stored = await records.find(snapshot, path, declared.record_type)
             if stored is None and await snapshot.list(f"{deleted_connections.FOLDER}/{path}", limit=1):
                 continue  # its leases use the deleted connection
-            repaired = self._logins.get(mount.prefix, {}).get(path)
-            encoded = repaired or await self._replaced().get(f"{mount.prefix}/{path}")
+            if any(one.startswith(f"{mount.prefix}/{deleted_connections.FOLDER}/{path}/") for one in deletions):
+                stored = None  # earlier leases use the deleted connection, and later ones need its successor
+            encoded = logins.get(path) or await self._replaced().get(f"{mount.prefix}/{path}")
             newer = records.decoded(declared.record_type, encoded)
             if stored is None or declared.account(stored) == declared.account(newer):
                 merged = with_fields(stored, newer, *declared.login_fields)

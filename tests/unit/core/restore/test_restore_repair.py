@@ -474,6 +474,30 @@ def test_resumed_removal_logs_in_with_the_current_root_password(change: str) -> 
     run(test, 2)
 
 
+@pytest.mark.parametrize("connection", ["recreated", "only in a finding"])
+def test_resumed_removal_reaches_the_server_of_a_later_connection(connection: str) -> None:
+    async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        logins = [await issue(secondary)]
+        await remove_while_disconnected(site, secondary, "sys/mounts/db")
+        during_removal = await save(site)
+        await restore(site, snapshot)
+        if connection == "recreated":
+            await site.cluster.request("delete", "db/config/main", token=site.token)
+        await connect(site, "db", "second", "main" if connection == "recreated" else "other")
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(60)
+        logins.append(await issue(secondary))
+        if connection == "only in a finding":
+            await restore(site, snapshot)
+        assert all(map(servers.accept, logins))
+        await restore(site, during_removal)
+        await asyncio.sleep(120)
+        assert not any(map(servers.accept, logins))
+
+    run(test, 2)
+
+
 def test_unknown_password_of_a_removed_mount_is_left_to_the_operator() -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
         await secondary.follow(site, PERFORMANCE)
