@@ -204,7 +204,8 @@ class Comparison:
         if not self._plugins.revokes_externally(mount):
             return
         if not self._snapshot_has_storage(mount):
-            await self._retain(mount)
+            if not await self._is_unchanged_removal(mount):
+                await self._retain(mount)
             return
         for folder in self._plugins.hooks(mount).external_state.lease_folders:
             prefix = f"{mount.prefix}/{folder}"
@@ -219,7 +220,15 @@ class Comparison:
                     await self._keep_logins(mount, declared, deletions)
 
     def _snapshot_has_storage(self, mount: MountRef) -> bool:
-        return mount.prefix in self._restored_mounts or mount.prefix in self._restored_removals
+        """Return whether the snapshot's storage stays. That of a removal does if `_keep_logins` can update it."""
+        if mount.prefix in self._restored_removals:
+            return any(declared.login_fields for declared in self._plugins.hooks(mount).external_state.rotated)
+        return mount.prefix in self._restored_mounts
+
+    async def _is_unchanged_removal(self, mount: MountRef) -> bool:
+        if mount.prefix not in self._restored_removals:
+            return False
+        return await _read_mount(self._replaced, mount) == await _read_mount(self._snapshot, mount)
 
     async def _keep_logins(self, mount: MountRef, declared: RotatedRecords[Any], deletions: dict[str, bytes]) -> None:
         """Give later root credentials to a mount that the snapshot is removing, because no repair reaches it."""
@@ -241,9 +250,10 @@ class Comparison:
 
     async def _keep_removals(self) -> None:
         """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
+        restored = self._restored_removals | self._restored_mounts.keys()
         async for mount in _removed_mounts(self._replaced(), self._tolerating_errors):
             with self._tolerating_errors():
-                if not self._snapshot_has_storage(mount) and await self._replaced().list(mount.prefix, limit=1):
+                if mount.prefix not in restored and await self._replaced().list(mount.prefix, limit=1):
                     await self._retain(mount)
 
     async def _keep_lease(self, lease_id: str) -> None:

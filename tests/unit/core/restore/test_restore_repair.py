@@ -498,6 +498,28 @@ def test_resumed_removal_reaches_the_server_of_a_later_connection(connection: st
     run(test, 2)
 
 
+def test_resumed_removal_gets_the_root_password_of_retained_storage() -> None:
+    async def test(servers: Servers, without_mount: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/mounts/later", type="database")
+        await connect(site, "later", "second")
+        await asyncio.sleep(2)
+        login = await issue(secondary, "later")
+        with_mount = await save(site)
+        await remove_while_disconnected(site, secondary, "sys/mounts/later")
+        during_removal = await save(site)
+        await restore(site, with_mount)
+        await site.write("later/rotate-root/main")
+        await remove_while_disconnected(site, secondary, "sys/mounts/later")
+        await restore(site, without_mount)
+        await restore(site, during_removal)
+        site.cluster.network.cut.clear()
+        await asyncio.sleep(120)
+        assert not servers.accept(login)
+
+    run(test, 2)
+
+
 def test_unknown_password_of_a_removed_mount_is_left_to_the_operator() -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
         await secondary.follow(site, PERFORMANCE)
