@@ -223,7 +223,7 @@ CHAOS_REPORTS ?= $(HOME)/.cache/holdfast/chaos-reports
 
 chaos: dev ## run every chaos scenario and self-check (SEED=1; upgrades start from the last release, or from the installation FROM)
 	@$(if $(FROM),,PYTHONPATH=tests $(BIN)/python -P -m tiers.last_release $(VENV)/last-release)
-	@$(BIN)/holdfast-chaos run --all --jobs 3 --seed $(SEED) --from $(or $(FROM),$(VENV)/last-release) --out $(CHAOS_REPORTS)/all-$(SEED)
+	@$(BIN)/holdfast-chaos run --all --jobs 2 --seed $(SEED) --from $(or $(FROM),$(VENV)/last-release) --out $(CHAOS_REPORTS)/all-$(SEED)
 
 chaos-results: ## write chaos/RESULTS.md from the last `make chaos` with this SEED
 	@$(BIN)/holdfast-chaos results $(CHAOS_REPORTS)/all-$(SEED) --write chaos/RESULTS.md

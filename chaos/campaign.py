@@ -25,15 +25,12 @@ from holdfast.chaos import outcome, report
 from holdfast.chaos.hosts import sandbox, selection
 from holdfast.chaos.outcome import Outcome, Result
 from holdfast.chaos.runner import NODES_FOLDER, Settings, not_run
-from holdfast.chaos.scenario import Scenario
+from holdfast.chaos.scenario import ALONE, Scenario
 from holdfast.client.parent_watch import kill_on_exit
 
 FILE = "campaign.json"
 OUTPUT = "run.log"
 """The file in a report folder that holds the output of a concurrent run."""
-
-ALONE = "alone"
-"""The tag of a scenario that must not run concurrently with any other."""
 
 RUN_OVERHEAD_S = 420.0
 """The real seconds that a run may take beyond its timeline, for setup and teardown, before it is terminated."""

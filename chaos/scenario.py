@@ -29,6 +29,9 @@ from holdfast.chaos.nemesis.contract import Fault, Injection
 from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.world import World
 
+ALONE = "alone"
+"""The tag of a scenario that runs without any other, because it checks response times under its own heavy load."""
+
 
 class Workload(Protocol):
     """Clients that use the cluster while faults are injected, and record every request in the history."""

@@ -9,7 +9,7 @@ from holdfast.chaos.checkers.stability import NoElection
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.nemesis.services import KubernetesApi
-from holdfast.chaos.scenario import Scenario, at, do
+from holdfast.chaos.scenario import ALONE, Scenario, at, do
 from holdfast.chaos.workload.pod_logins import PodLogins
 from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.world import World
@@ -56,6 +56,7 @@ OUTAGE = Scenario(
         at(51, do("the affected mounts serve again", log_in_everywhere)),
     ],
     duration_s=54,
+    tags=frozenset({ALONE}),
     setup=[BROKEN_API.setup, HEALTHY_API.setup],
     invariants=safe(
         NoFailedRequest(UNAFFECTED.name, ("login",)),

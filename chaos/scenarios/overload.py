@@ -11,7 +11,7 @@ from holdfast.chaos.load_balancer import LoadBalancer
 from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.noisy_tenant import enable_certificates, noisy_tenant
 from holdfast.chaos.nemesis.workers import wait_for_all_workers
-from holdfast.chaos.scenario import Scenario, at, do
+from holdfast.chaos.scenario import ALONE, Scenario, at, do
 from holdfast.chaos.workload.applications import Applications
 from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.registers import Registers
@@ -38,6 +38,7 @@ def _noisy_tenant(name: str, summary: str, workers: int) -> Scenario:
         workload=[applications(balancer, rate=5.0)],
         timeline=[at(0, do("a PKI mount is enabled", enable_certificates)), at(3, NOISE, until=28)],
         duration_s=34,
+        tags=frozenset({ALONE}),
         reseal=False,
         needs=frozenset({Capability.HAPROXY, Capability.NETNS}),
         node_config={"workers": workers},
@@ -53,6 +54,7 @@ SCENARIOS = [
         workload=[Registers(clients=3, rate=10.0, reads=0.8, cas=0.1), Audited()],
         timeline=[at(0, do("password logins are enabled", enable_logins)), at(2, FLOOD, until=22)],
         duration_s=26,
+        tags=frozenset({ALONE}),
         reseal=False,
         invariants=safe(
             NoElection(FLOOD.name),

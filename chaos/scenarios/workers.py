@@ -20,7 +20,7 @@ from holdfast.chaos.nemesis.workers import (
     wait_for_all_workers,
     wait_for_remote_batches,
 )
-from holdfast.chaos.scenario import Scenario, at, do
+from holdfast.chaos.scenario import ALONE, Scenario, at, do
 from holdfast.chaos.workload.applications import Applications
 from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.workload.tokens import Tokens
@@ -43,6 +43,7 @@ SCENARIOS = [
             at(34, pause_worker("leader"), until=36),
         ],
         duration_s=40,
+        tags=frozenset({ALONE}),
         node_config={"workers": 2},
         invariants=safe(NoElection(KILL.name), ServesThrough(FREEZE.name, within_s=10), RevokedStaysRevoked()),
     ),

@@ -10,10 +10,11 @@ from click.testing import CliRunner
 
 from holdfast.chaos import campaign, campaign_report, catalogue, cli, outcome, report
 from holdfast.chaos.bugs import BUGS
-from holdfast.chaos.campaign import ALONE, Campaign, Job, order
+from holdfast.chaos.campaign import Campaign, Job, order
 from holdfast.chaos.history import Entry
 from holdfast.chaos.outcome import Judgement, NoReport, Outcome, Result, decide
 from holdfast.chaos.runner import Settings
+from holdfast.chaos.scenario import ALONE
 from holdfast.chaos.selfchecks import CONTROL, CONTROLS, SELF_CHECK, SELF_CHECKS
 
 YES, NO, OPEN = Judgement("a", True, ""), Judgement("b", False, "sold | out"), Judgement("c", None, "")
