@@ -96,6 +96,7 @@ def assert_found(area: str, place: Place, invariants: Collection[str]) -> None:
 
 
 @pytest.mark.parametrize(("area", "place"), [("kv-versions", Place.FOLLOWER), ("entities", Place.WORKER)])
+@pytest.mark.exhaustive
 def test_unvalidated_reads_outside_the_leader_are_found(
     area: str, place: Place, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -109,6 +110,7 @@ def test_unvalidated_reads_outside_the_leader_are_found(
 
 
 @pytest.mark.parametrize("place", Place)
+@pytest.mark.exhaustive
 def test_missing_preconditions_are_found(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     create_batch = Transaction.batch
 

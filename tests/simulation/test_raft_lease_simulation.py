@@ -151,6 +151,7 @@ def test_no_election_during_leader_lease_with_mixed_timeouts() -> None:
     assert elections > LIVES // 2
 
 
+@pytest.mark.exhaustive
 def test_a_lease_as_long_as_the_configured_timeout_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     judged = Raft._append_reply
 
@@ -195,6 +196,7 @@ def reads_see_what_happens_to_be_applied(patch: pytest.MonkeyPatch) -> None:
         a_leader_keeps_its_lease_when_it_asks_a_successor_to_stand,
     ],
 )
+@pytest.mark.exhaustive
 def test_leader_lease_violation_is_detected(
     broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -141,9 +141,8 @@ RARE = [fault for fault in SEEN_BY if fault not in COMMON]
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize(
-    "broken", [*COMMON, *(pytest.param(fault, marks=[pytest.mark.slow, pytest.mark.exhaustive]) for fault in RARE)]
-)
+@pytest.mark.parametrize("broken", [*COMMON, *(pytest.param(fault, marks=pytest.mark.slow) for fault in RARE)])
+@pytest.mark.exhaustive
 def test_simulator_detects_injected_bugs(
     broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:

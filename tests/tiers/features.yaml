@@ -117,6 +117,7 @@ migration:
   Vault's configuration files: integration/server/test_vault_config_startup.py
 clients:
   CLI: integration/client/cli/test_cli_commands.py
+  printed policies: integration/client/cli/test_cli_output_policy.py::test_every_example_changes_nothing_and_prints_or_declines
   macOS and Windows: integration/client/test_other_systems.py::test_everyday_commands_work
   run: integration/client/cli/test_run_command.py
   agent: integration/client/agent/test_agent_leader_kill.py

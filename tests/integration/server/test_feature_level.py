@@ -39,10 +39,10 @@ def released_cluster(release: str, count: int = 1):
     return running_cluster(count, prepare=prepare)
 
 
-def releases(*, without: str = "", in_ci: str = "") -> list:
-    """Return the releases below the newest level. CI runs only the last of them, and `in_ci`."""
+def releases(*, without: str = "") -> list:
+    """Return the releases below the newest level. CI runs only the last of them."""
     names = sorted(name for name in RELEASES if SUPPORTED_LEVELS[name] < NEWEST_LEVEL and name != without)
-    return [name if name in (names[-1], in_ci) else pytest.param(name, marks=pytest.mark.exhaustive) for name in names]
+    return [name if name == names[-1] else pytest.param(name, marks=pytest.mark.exhaustive) for name in names]
 
 
 @pytest.fixture(params=releases())
@@ -85,7 +85,6 @@ def save_snapshot(running: Running, file: Path) -> Path:
     return file
 
 
-@pytest.mark.parametrize("release", releases(in_ci="0.1.0"))
 def test_downgrade_works_until_feature_level_is_raised(old: Running, release: str, tmp_path: Path) -> None:
     node = old.cluster.nodes[0]
     if SUPPORTED_LEVELS[release] == 1:

@@ -64,6 +64,7 @@ def test_a_transit_seal_decrypts_the_snapshot_and_bad_input_changes_nothing(targ
             assert client.logical.read("kv/db").data == {"password": "p"}
 
 
+@pytest.mark.exhaustive
 def test_an_aws_kms_seal_decrypts_the_snapshot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name, value in ENVIRONMENT.items():
         monkeypatch.setenv(name, value)

@@ -134,6 +134,7 @@ def test_only_copy_from_0_4_0_survives_an_empty_cluster_and_is_recovered() -> No
         assert {history_id(running, node) for node in others} == {empty_id}
 
 
+@pytest.mark.exhaustive
 def test_cluster_of_0_4_0_gets_an_id_after_a_rolling_upgrade(tmp_path: Path) -> None:
     with running_cluster(prepare=install_0_4_0) as running, running.client() as client:
         nodes = running.cluster.nodes

@@ -357,7 +357,7 @@ async def remove_while_disconnected(site: Site, secondary: Site, path: str) -> N
         await site.cluster.request("delete", path, token=site.token, timeout_s=30)
 
 
-@pytest.mark.parametrize("restores", [1, 2])
+@pytest.mark.parametrize("restores", [pytest.param(1, marks=pytest.mark.exhaustive), 2])
 @pytest.mark.parametrize(("namespace", "removal"), REMOVALS)
 def test_unfinished_removal_of_a_later_mount_survives_restores(namespace: str, removal: str, restores: int) -> None:
     async def test(servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
