@@ -46,6 +46,7 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change("preflight and rollback", _CLIENTS),
         Change("memory for clients", _CLIENTS),
         Change("printed requests", _CLIENTS),
+        Change("policy validation", _CLIENTS),
         Change("Azure attributes", _CLIENTS),
         Change(
             "external groups",
