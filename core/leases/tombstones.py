@@ -36,15 +36,18 @@ def save(txn: Transaction, prefix: str, tombstone: Tombstone) -> None:
 
 
 async def find(txn: Transaction, prefix: str) -> Tombstone | None:
-    """Return the tombstone of a removed prefix, if it has one."""
-    with suppress(BadRecord):  # a KV secret can have any name
-        return await txn.unchecked(records.find(txn, _path(prefix), Tombstone))
-    return None
+    """Return the tombstone of a removed prefix, if it has one. Raises BadRecord."""
+    return await txn.unchecked(records.find(txn, _path(prefix), Tombstone))
 
 
 async def load_all(txn: Transaction, dropping: Iterable[str]) -> list[Tombstone]:
     """Return the tombstones of those removed prefixes that have one."""
-    return [tombstone async for prefix in paced(dropping) if (tombstone := await find(txn, prefix)) is not None]
+    found = []
+    async for prefix in paced(dropping):
+        with suppress(BadRecord):  # a KV secret can have any name
+            if tombstone := await find(txn, prefix):
+                found.append(tombstone)
+    return found
 
 
 def is_tombstone(path: str) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from typing import Any
@@ -32,8 +32,10 @@ from holdfast.core.restore.records import (
     MOUNTS,
     PASSWORDS,
     PREFIX,
+    REMOVALS,
     ROOTS,
     ChangedPassword,
+    ChangedRemoval,
     Declarations,
     MountRef,
     RetainedMount,
@@ -50,7 +52,7 @@ Begin = Callable[[], Transaction]
 """Begins a transaction on one of the states. Each is used briefly, because it retains what it reads."""
 
 Guard = Callable[[], AbstractContextManager[None]]
-"""Surrounds the reading of one mount table. If it suppresses an error, that table is skipped."""
+"""Surrounds the reading of one mount table or tombstone. If it suppresses an error, that record is skipped."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -77,8 +79,10 @@ class Comparison:
         self._random_bytes = random_bytes
         self._added_bytes = 0
         self._restored_mounts: dict[str, MountRef] = {}
-        self._restored_removals: set[str] = set()
-        """The prefixes of the mounts whose removal the snapshot has begun."""
+        self._restored_removals: dict[str, MountRef] = {}
+        """The mounts whose removal the snapshot has begun, by prefix."""
+        self._merged_removals: set[str] = set()
+        """The prefixes of those whose root credentials were compared."""
         self._retained: dict[str, MountRef] = {}
         """Where the replaced storage of a mount is retained, by its own prefix."""
         self._is_unchanged: dict[str, bool] = {}
@@ -90,7 +94,8 @@ class Comparison:
         with self._tolerating_errors():
             self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
             with self._tolerating_errors():
-                self._restored_removals = {mount.prefix async for mount in _removed_mounts(self._snapshot())}
+                async for mount in _removed_mounts(self._snapshot(), self._tolerating_errors):
+                    self._restored_removals[mount.prefix] = mount
             mounts: dict[str, MountRef] = {}
             with self._tolerating_errors():
                 async for mount in _mounts(self._replaced(), self._tolerating_errors):
@@ -108,6 +113,7 @@ class Comparison:
             async for lease_id in scan_tree(self._replaced(), f"{LEASES_PREFIX}/entry"):
                 with self._tolerating_errors():
                     await self._keep_lease(lease_id)
+            await self._report_changed_removals()
             await self._keep_removals()
 
     @contextmanager
@@ -204,8 +210,7 @@ class Comparison:
         if not self._plugins.revokes_externally(mount):
             return
         if not self._snapshot_has_storage(mount):
-            if not await self._is_unchanged_removal(mount):
-                await self._retain(mount)
+            await self._retain(mount)
             return
         for folder in self._plugins.hooks(mount).external_state.lease_folders:
             prefix = f"{mount.prefix}/{folder}"
@@ -220,15 +225,7 @@ class Comparison:
                     await self._keep_logins(mount, declared, deletions)
 
     def _snapshot_has_storage(self, mount: MountRef) -> bool:
-        """Return whether the snapshot's storage stays. That of a removal does if `_keep_logins` can update it."""
-        if mount.prefix in self._restored_removals:
-            return any(declared.login_fields for declared in self._plugins.hooks(mount).external_state.rotated)
-        return mount.prefix in self._restored_mounts
-
-    async def _is_unchanged_removal(self, mount: MountRef) -> bool:
-        if mount.prefix not in self._restored_removals:
-            return False
-        return await _read_mount(self._replaced, mount) == await _read_mount(self._snapshot, mount)
+        return mount.prefix in self._restored_mounts or mount.prefix in self._restored_removals
 
     async def _keep_logins(self, mount: MountRef, declared: RotatedRecords[Any], deletions: dict[str, bytes]) -> None:
         """Give later root credentials to a mount that the snapshot is removing, because no repair reaches it."""
@@ -245,15 +242,37 @@ class Comparison:
             encoded = logins.get(path) or await self._replaced().get(f"{mount.prefix}/{path}")
             newer = records.decoded(declared.record_type, encoded)
             if stored is None or declared.account(stored) == declared.account(newer):
-                merged = with_fields(stored, newer, *declared.login_fields)
-                self._add({f"{mount.prefix}/{path}": msgspec.msgpack.encode(merged)})
+                stored = with_fields(stored, newer, *declared.login_fields)
+                self._add({f"{mount.prefix}/{path}": msgspec.msgpack.encode(stored)})
+            if stored != newer:  # such as another address
+                self._report_removal(self._restored_removals[mount.prefix])
+        self._merged_removals.add(mount.prefix)
+
+    async def _report_changed_removals(self) -> None:
+        """Report the snapshot's removals that lose settings. Either state can be the later one."""
+        async for _, earlier in self._load_folder(self._replaced, REMOVALS, ChangedRemoval):
+            with self._tolerating_errors():
+                self._report_removal(earlier.mount)
+        async for mount in paced(self._restored_removals.values()):
+            with self._tolerating_errors():
+                if mount.prefix not in self._merged_removals and await self._loses_records(mount):
+                    self._report_removal(mount)
+
+    async def _loses_records(self, mount: MountRef) -> bool:
+        replaced = await _read_tree(self._replaced, mount.prefix) | self._logins.get(mount.prefix, {})
+        async for path, record in paced(_below(mount.prefix, replaced).items()):
+            if not tombstones.is_tombstone(path) and record != await self._snapshot().get(path):
+                return True
+        return False
+
+    def _report_removal(self, mount: MountRef) -> None:
+        self._add({f"{PREFIX}/{REMOVALS}/{mount.uuid}": msgspec.msgpack.encode(ChangedRemoval(mount=mount))})
 
     async def _keep_removals(self) -> None:
         """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
-        restored = self._restored_removals | self._restored_mounts.keys()
         async for mount in _removed_mounts(self._replaced(), self._tolerating_errors):
             with self._tolerating_errors():
-                if mount.prefix not in restored and await self._replaced().list(mount.prefix, limit=1):
+                if not self._snapshot_has_storage(mount) and await self._replaced().list(mount.prefix, limit=1):
                     await self._retain(mount)
 
     async def _keep_lease(self, lease_id: str) -> None:
@@ -333,18 +352,27 @@ async def _mounts(txn: Transaction, guard: Guard = nullcontext) -> AsyncIterator
             yield MountRef(prefix=mount.records(scope), kind=mount.kind, type=mount.type, path=scope.path + path)
 
 
-async def _removed_mounts(txn: Transaction, guard: Guard = nullcontext) -> AsyncIterator[MountRef]:
+async def _removed_mounts(txn: Transaction, guard: Guard) -> AsyncIterator[MountRef]:
     """Yield the removed mounts that wait for revocations in other clusters. Their types are not recorded."""
     namespaces = await stored_namespaces(txn)
-    async for prefix in paced(namespaces.dropping):
-        if (tombstone := await tombstones.find(txn, prefix)) and tombstone.is_replicated:
-            for uuid in tombstone.mounts:
-                path = f"{tombstone.path}{uuid}/"  # `find_path` needs a path inside the namespace
-                yield MountRef(prefix=f"{prefix}/{MOUNT_DATA}/{uuid}", kind=Kind.SECRET, type="", path=path)
+    async for prefix, tombstone in _replicated_tombstones(txn, namespaces.dropping, guard):
+        for uuid in tombstone.mounts:
+            path = f"{tombstone.path}{uuid}/"  # `find_path` needs a path inside the namespace
+            yield MountRef(prefix=f"{prefix}/{MOUNT_DATA}/{uuid}", kind=Kind.SECRET, type="", path=path)
     async for _, table in _tables(txn, guard):
-        async for prefix in paced(table.dropping):
-            if (tombstone := await tombstones.find(txn, prefix)) and tombstone.is_replicated:
-                yield MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=tombstone.path)
+        async for prefix, tombstone in _replicated_tombstones(txn, table.dropping, guard):
+            yield MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=tombstone.path)
+
+
+async def _replicated_tombstones(
+    txn: Transaction, dropping: Iterable[str], guard: Guard
+) -> AsyncIterator[tuple[str, tombstones.Tombstone]]:
+    async for prefix in paced(dropping):
+        tombstone = None
+        with guard():
+            tombstone = await tombstones.find(txn, prefix)
+        if tombstone is not None and tombstone.is_replicated:
+            yield prefix, tombstone
 
 
 async def _load_account(

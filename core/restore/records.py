@@ -4,6 +4,7 @@ root/<digest>      a root credential (`ChangedPassword`)
 password/<digest>  any other password (`ChangedPassword`)
 lease/<ref>        the ID of a lease that the snapshot lacked
 mount/<uuid>       storage that is retained for such leases (`RetainedMount`)
+removal/<uuid>     a resumed removal whose mount had other settings in the replaced state (`ChangedRemoval`)
 copy/<uuid>/       a mount's replaced storage, if the snapshot's cannot revoke them
 """
 
@@ -30,9 +31,10 @@ ROOTS = "root"
 PASSWORDS = "password"
 LEASES = "lease"
 MOUNTS = "mount"
+REMOVALS = "removal"
 COPIES = "copy"
 
-FOLDERS = (ROOTS, PASSWORDS, LEASES, MOUNTS)
+FOLDERS = (ROOTS, PASSWORDS, LEASES, MOUNTS, REMOVALS)
 """In the order of their repair, because the other steps log in with the root credentials."""
 
 
@@ -61,6 +63,13 @@ class MountRef(msgspec.Struct, frozen=True, kw_only=True):
 
 class RetainedMount(msgspec.Struct, frozen=True, kw_only=True):
     """Storage that no mount table lists, and that serves only to revoke leases."""
+
+    mount: MountRef
+    format: int = FORMAT
+
+
+class ChangedRemoval(msgspec.Struct, frozen=True, kw_only=True):
+    """A removed mount whose restored settings may not revoke the leases of performance secondaries."""
 
     mount: MountRef
     format: int = FORMAT

@@ -24,7 +24,9 @@ from holdfast.core.restore.records import (
     LEASES,
     MOUNTS,
     PREFIX,
+    REMOVALS,
     ChangedPassword,
+    ChangedRemoval,
     Declarations,
     MountRef,
     RetainedMount,
@@ -37,6 +39,10 @@ UNCOMPARED = "uncompared"
 _UNCOMPARED_DETAIL = (
     "the restore could not read what was issued or rotated after the snapshot: check the external system's users and"
     " passwords"
+)
+_CHANGED_REMOVAL_DETAIL = (
+    "the snapshot was removing it, and the replaced state had other settings for it: check in the external systems"
+    " that the credentials of performance secondaries were revoked"
 )
 _COMMAND = "`holdfast operator raft snapshot repair`"
 
@@ -97,6 +103,11 @@ async def load_finding(plugins: Declarations, txn: Transaction, finding_id: str)
             return None
         detail = "settings from after the snapshot are retained to revoke the leases that they issued"
         return Finding(await _mount_subject(txn, retained.mount), Action.REMOVE, detail)
+    if folder == REMOVALS:
+        removal = await records.find(txn, f"{PREFIX}/{finding_id}", ChangedRemoval)
+        if removal is None:
+            return None
+        return Finding(await _mount_subject(txn, removal.mount), Action.MANUAL, _CHANGED_REMOVAL_DETAIL)
     change = await records.find(txn, f"{PREFIX}/{finding_id}", ChangedPassword)
     if change is None or not await plugins.is_open(txn, change):
         return None

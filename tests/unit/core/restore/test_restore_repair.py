@@ -3,6 +3,8 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from itertools import product
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -12,6 +14,7 @@ from support.replication_sim.database import PLUGIN, Database
 from support.restored_sites import REPAIR, read, repair, reported, restore, run_with_plugins, save
 from support.simulated_sites import PERFORMANCE, Site
 
+from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
@@ -49,7 +52,7 @@ class Servers(Database):
         return any(users.get(login["username"]) == login["password"] for users in self.users.values())
 
 
-def run(test: Callable[..., Awaitable[None]], count: int = 1) -> None:
+def run(test: Callable[..., Awaitable[None]], count: int = 1, *, declares_passwords: bool = True) -> None:
     """Call `test` with the servers, a snapshot with the mount `db`, and the clusters."""
     servers = Servers()
 
@@ -59,7 +62,13 @@ def run(test: Callable[..., Awaitable[None]], count: int = 1) -> None:
         await site.write("db/static-roles/app", db_name="main", username="app", rotation_period="720h")
         await test(servers, await save(site), site, *others)
 
-    run_with_plugins(prepare, lambda: DatabaseEngine(Connections({PLUGIN: servers})), count=count)
+    def create_engine() -> DatabaseEngine:
+        database = DatabaseEngine(Connections({PLUGIN: servers}))
+        if not declares_passwords:  # like RabbitMQ's engine and binary plugins
+            database.external_state = replace(database.external_state, rotated=())
+        return database
+
+    run_with_plugins(prepare, create_engine, count=count)
 
 
 async def connect(site: Site, mount: str, server: str, name: str = "main") -> None:
@@ -498,24 +507,84 @@ def test_resumed_removal_reaches_the_server_of_a_later_connection(connection: st
     run(test, 2)
 
 
-def test_resumed_removal_gets_the_root_password_of_retained_storage() -> None:
+async def change_connection(site: Site, change: str) -> None:
+    if change == "password":
+        await site.write("later/rotate-root/main")
+        return
+    if change == "recreated":
+        await site.cluster.request("delete", "later/config/main", token=site.token)
+    await connect(site, "later", "first")
+
+
+DIVERGED_IN_CI = {
+    ("server", "snapshot", "enabled", False),
+    ("server", "replaced", "enabled", True),
+    ("password", "replaced", "removed", True),
+    ("recreated", "snapshot", "removed and retained", True),
+}
+DIVERGED = [
+    pytest.param(*case, marks=() if case in DIVERGED_IN_CI else pytest.mark.exhaustive)
+    for case in product(
+        ("password", "server", "recreated"),
+        ("snapshot", "replaced"),
+        ("enabled", "removed", "retained", "removed and retained"),
+        (True, False),
+    )
+]
+
+
+@pytest.mark.parametrize(("change", "changed_state", "replaced_mount", "declares_passwords"), DIVERGED)
+def test_resumed_removal_revokes_or_reports_every_credential(
+    change: str, changed_state: str, replaced_mount: str, declares_passwords: bool
+) -> None:
     async def test(servers: Servers, without_mount: bytes, site: Site, secondary: Site) -> None:
+        async def change_and_issue() -> dict[str, Any]:
+            await change_connection(site, change)
+            site.cluster.network.cut.clear()
+            await asyncio.sleep(60)
+            return await issue(secondary, "later")
+
         await secondary.follow(site, PERFORMANCE)
         await site.write("sys/mounts/later", type="database")
         await connect(site, "later", "second")
-        await asyncio.sleep(2)
-        login = await issue(secondary, "later")
         with_mount = await save(site)
+        if changed_state == "snapshot":
+            login = await change_and_issue()
         await remove_while_disconnected(site, secondary, "sys/mounts/later")
         during_removal = await save(site)
         await restore(site, with_mount)
-        await site.write("later/rotate-root/main")
-        await remove_while_disconnected(site, secondary, "sys/mounts/later")
-        await restore(site, without_mount)
-        await restore(site, during_removal)
+        if changed_state == "replaced":
+            login = await change_and_issue()
+        if "removed" in replaced_mount:
+            await remove_while_disconnected(site, secondary, "sys/mounts/later")
+        if "retained" in replaced_mount:
+            await restore(site, without_mount)
+        for _ in range(2):  # a finding outlasts the next restore
+            await restore(site, during_removal)
         site.cluster.network.cut.clear()
         await asyncio.sleep(120)
-        assert not servers.accept(login)
+        if servers.accept(login):
+            assert changed_state == "replaced", "the snapshot's own settings revoke it"
+            assert "later/ remains: the snapshot was removing it" in str(await repair(site))
+            assert "later/" in await reported(site)
+        await repair(site)
+        await repair(site, dismiss=True)
+        assert await reported(site) == []
+
+    run(test, 2, declares_passwords=declares_passwords)
+
+
+def test_unreadable_tombstone_is_reported() -> None:
+    async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.write("sys/mounts/later", type="database")
+        await remove_while_disconnected(site, secondary, "sys/mounts/later")
+        (tombstone,) = filter(is_tombstone, await walk(begin(site), "shared"))
+        txn = begin(site)
+        txn.put(f"shared/{tombstone}", b"damaged")
+        await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
+        await restore(site, snapshot)
+        assert "could not read" in str(await repair(site))
 
     run(test, 2)
 
