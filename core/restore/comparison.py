@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from typing import Any
@@ -52,7 +52,7 @@ Begin = Callable[[], Transaction]
 """Begins a transaction on one of the states. Each is used briefly, because it retains what it reads."""
 
 Guard = Callable[[], AbstractContextManager[None]]
-"""Surrounds the reading of one mount table or tombstone. If it suppresses an error, that record is skipped."""
+"""Surrounds the reading of one mount table. If it suppresses an error, that table is skipped."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -94,7 +94,7 @@ class Comparison:
         with self._tolerating_errors():
             self._restored_mounts = {mount.prefix: mount async for mount in _mounts(self._snapshot())}
             with self._tolerating_errors():
-                async for mount in _removed_mounts(self._snapshot(), self._tolerating_errors):
+                async for mount in self._removed_mounts(self._snapshot()):
                     self._restored_removals[mount.prefix] = mount
             mounts: dict[str, MountRef] = {}
             with self._tolerating_errors():
@@ -236,6 +236,7 @@ class Comparison:
             snapshot = self._snapshot().view(mount.prefix)
             stored = await records.find(snapshot, path, declared.record_type)
             if stored is None and await snapshot.list(f"{deleted_connections.FOLDER}/{path}", limit=1):
+                self._report_removal(self._restored_removals[mount.prefix])
                 continue  # its leases use the deleted connection
             if any(one.startswith(f"{mount.prefix}/{deleted_connections.FOLDER}/{path}/") for one in deletions):
                 stored = None  # earlier leases use the deleted connection, and later ones need its successor
@@ -270,10 +271,35 @@ class Comparison:
 
     async def _keep_removals(self) -> None:
         """Keep the mounts that were both enabled and removed since the snapshot, while a secondary may have leases."""
-        async for mount in _removed_mounts(self._replaced(), self._tolerating_errors):
+        async for mount in self._removed_mounts(self._replaced()):
             with self._tolerating_errors():
                 if not self._snapshot_has_storage(mount) and await self._replaced().list(mount.prefix, limit=1):
                     await self._retain(mount)
+
+    async def _removed_mounts(self, txn: Transaction) -> AsyncIterator[MountRef]:
+        """Yield the removed mounts that wait for revocations in other clusters. Their types are not recorded."""
+        namespaces = await stored_namespaces(txn)
+        async for prefix in paced(namespaces.dropping):
+            if tombstone := await self._find_replicated_tombstone(txn, prefix):
+                for uuid in tombstone.mounts:
+                    path = f"{tombstone.path}{uuid}/"  # `find_path` needs a path inside the namespace
+                    yield MountRef(prefix=f"{prefix}/{MOUNT_DATA}/{uuid}", kind=Kind.SECRET, type="", path=path)
+        async for _, table in _tables(txn, self._tolerating_errors):
+            async for prefix in paced(table.dropping):
+                if tombstone := await self._find_replicated_tombstone(txn, prefix):
+                    yield MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=tombstone.path)
+
+    async def _find_replicated_tombstone(self, txn: Transaction, prefix: str) -> tombstones.Tombstone | None:
+        """An unreadable tombstone is reported by its ID, because only it had the path."""
+        tombstone = None
+        with self._tolerating_errors():
+            try:
+                tombstone = await tombstones.find(txn, prefix)
+            except Exception:
+                path = f"{prefix.rpartition('/')[2]}/"
+                self._report_removal(MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=path))
+                raise
+        return tombstone if tombstone is not None and tombstone.is_replicated else None
 
     async def _keep_lease(self, lease_id: str) -> None:
         if await self._snapshot().probe(f"{LEASES_PREFIX}/entry/{lease_id}"):
@@ -350,29 +376,6 @@ async def _mounts(txn: Transaction, guard: Guard = nullcontext) -> AsyncIterator
     async for scope, table in _tables(txn, guard):
         for path, mount in table.mounts.items():
             yield MountRef(prefix=mount.records(scope), kind=mount.kind, type=mount.type, path=scope.path + path)
-
-
-async def _removed_mounts(txn: Transaction, guard: Guard) -> AsyncIterator[MountRef]:
-    """Yield the removed mounts that wait for revocations in other clusters. Their types are not recorded."""
-    namespaces = await stored_namespaces(txn)
-    async for prefix, tombstone in _replicated_tombstones(txn, namespaces.dropping, guard):
-        for uuid in tombstone.mounts:
-            path = f"{tombstone.path}{uuid}/"  # `find_path` needs a path inside the namespace
-            yield MountRef(prefix=f"{prefix}/{MOUNT_DATA}/{uuid}", kind=Kind.SECRET, type="", path=path)
-    async for _, table in _tables(txn, guard):
-        async for prefix, tombstone in _replicated_tombstones(txn, table.dropping, guard):
-            yield MountRef(prefix=prefix, kind=Kind.SECRET, type="", path=tombstone.path)
-
-
-async def _replicated_tombstones(
-    txn: Transaction, dropping: Iterable[str], guard: Guard
-) -> AsyncIterator[tuple[str, tombstones.Tombstone]]:
-    async for prefix in paced(dropping):
-        tombstone = None
-        with guard():
-            tombstone = await tombstones.find(txn, prefix)
-        if tombstone is not None and tombstone.is_replicated:
-            yield prefix, tombstone
 
 
 async def _load_account(

@@ -4,7 +4,7 @@ root/<digest>      a root credential (`ChangedPassword`)
 password/<digest>  any other password (`ChangedPassword`)
 lease/<ref>        the ID of a lease that the snapshot lacked
 mount/<uuid>       storage that is retained for such leases (`RetainedMount`)
-removal/<uuid>     a resumed removal whose mount had other settings in the replaced state (`ChangedRemoval`)
+removal/<uuid>     an unfinished removal whose replaced settings were not kept (`ChangedRemoval`)
 copy/<uuid>/       a mount's replaced storage, if the snapshot's cannot revoke them
 """
 

@@ -41,8 +41,8 @@ _UNCOMPARED_DETAIL = (
     " passwords"
 )
 _CHANGED_REMOVAL_DETAIL = (
-    "the snapshot was removing it, and the replaced state had other settings for it: check in the external systems"
-    " that the credentials of performance secondaries were revoked"
+    "a restore lost settings that its removal may need: check in the external systems that its credentials were"
+    " revoked, including those of performance secondaries"
 )
 _COMMAND = "`holdfast operator raft snapshot repair`"
 

@@ -565,8 +565,11 @@ def test_resumed_removal_revokes_or_reports_every_credential(
         await asyncio.sleep(120)
         if servers.accept(login):
             assert changed_state == "replaced", "the snapshot's own settings revoke it"
-            assert "later/ remains: the snapshot was removing it" in str(await repair(site))
+            assert "later/ remains: a restore lost settings" in str(await repair(site))
             assert "later/" in await reported(site)
+            await secondary.write("sys/leases/revoke-force/later")
+            await asyncio.sleep(120)
+            assert not any(map(is_tombstone, await walk(begin(site), "shared"))), "the removal has finished"
         await repair(site)
         await repair(site, dismiss=True)
         assert await reported(site) == []
@@ -574,8 +577,25 @@ def test_resumed_removal_revokes_or_reports_every_credential(
     run(test, 2, declares_passwords=declares_passwords)
 
 
-def test_unreadable_tombstone_is_reported() -> None:
+def test_resumed_removal_reports_a_connection_that_only_the_snapshot_deleted() -> None:
     async def test(_servers: Servers, snapshot: bytes, site: Site, secondary: Site) -> None:
+        await secondary.follow(site, PERFORMANCE)
+        await site.cluster.request("delete", "db/config/main", token=site.token)
+        await remove_while_disconnected(site, secondary, "sys/mounts/db")
+        during_removal = await save(site)
+        await restore(site, snapshot)
+        await connect(site, "db", "second")
+        await restore(site, during_removal)
+        assert "db/" in await reported(site)
+
+    run(test, 2)
+
+
+def test_unreadable_tombstone_is_reported_although_no_external_mount_remains() -> None:
+    async def test(_servers: Servers, _snapshot: bytes, site: Site, secondary: Site) -> None:
+        await site.cluster.request("delete", "sys/mounts/db", token=site.token, timeout_s=30)
+        await asyncio.sleep(60)
+        snapshot = await save(site)
         await secondary.follow(site, PERFORMANCE)
         await site.write("sys/mounts/later", type="database")
         await remove_while_disconnected(site, secondary, "sys/mounts/later")
@@ -584,7 +604,7 @@ def test_unreadable_tombstone_is_reported() -> None:
         txn.put(f"shared/{tombstone}", b"damaged")
         await site.cluster.running_node()._raft.propose(txn.batch(), timeout_s=1)
         await restore(site, snapshot)
-        assert "could not read" in str(await repair(site))
+        assert await reported(site) == [f"{tombstone.split('/')[-2]}/"]
 
     run(test, 2)
 
