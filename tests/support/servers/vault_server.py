@@ -59,9 +59,9 @@ def vault_server(plugin_directory: Path | None = None) -> Iterator[VaultServer]:
         )
         try:
             client = hvac.Client(url=f"http://{address}", token=TOKEN)
-            end = time.monotonic() + 60
+            end = time.monotonic() + 180
             while True:
-                with contextlib.suppress(requests.ConnectionError, hvac.exceptions.VaultError):
+                with contextlib.suppress(requests.ConnectionError, requests.Timeout, hvac.exceptions.VaultError):
                     if "secret/" in client.sys.list_mounted_secrets_engines()["data"]:
                         break
                 assert process.poll() is None, "vault ended"
