@@ -218,7 +218,7 @@ async def test_mount_is_indexed_once_it_has_grown() -> None:
 
 
 def test_secondary_uses_and_updates_the_index_of_its_primary(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(engine, "RECORDS_MAX", 15)
+    monkeypatch.setattr(engine, "RECORDS_MAX", 19)  # fewer than the secrets; each checked folder also counts
 
     async def test(primary: Site, secondary: Site) -> None:
         await primary.write("sys/policies/acl/all", policy=rule("*"))
