@@ -1,10 +1,13 @@
 """The upgrade notes, the upgrade check and the server agree."""
 
+import re
+
 import pytest
 from psycopg import pq
 from support.prerequisites import ROOT
 from support.released import LAST_RELEASE, RELEASES, SUPPORTED_LEVELS
 
+from holdfast import __version__
 from holdfast.client.cli.operator import feature_level
 from holdfast.client.upgrade import changes, checks
 from holdfast.engines.database.postgresql_connections import FILE_OPTIONS, PLAIN_OPTIONS
@@ -33,8 +36,8 @@ def test_check_knows_the_rejected_postgresql_options() -> None:
     assert found == options - {*FILE_OPTIONS, *PLAIN_OPTIONS}
 
 
-def test_installation_page_lists_each_release_and_installs_the_last() -> None:
+def test_installation_page_lists_each_release_and_installs_this_version() -> None:
     page = (ROOT / "docs/getting-started/install.md").read_text()
     for release, commit in RELEASES.items():
         assert f"| {release} | `{commit}` |" in page
-    assert f"git checkout {RELEASES[LAST_RELEASE]}" in page
+    assert set(re.findall(r"/opt/holdfast-([\d.]+)", page)) == {__version__}
