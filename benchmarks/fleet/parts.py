@@ -68,7 +68,7 @@ _READS = Part(
     counts_calls=True,
 )
 _RELEASE = Part(
-    "Workers and the previous release",
+    f"Workers, and a comparison with {RELEASE}",
     {
         "get-fleet": ("holdfast", "workers", "older-workers"),
         "get-new-tls": ("holdfast",),
