@@ -62,12 +62,15 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     try:
         with app.preparing(client) as reading:
             response = reading.logical.read(f"sys/internal/ui/mounts/{mount.strip('/') or whole}").data or {}
-    except (NotFound, PermissionDenied, Unimplemented):
-        return guess
-    except HoldfastError:
+    except HoldfastError as error:
         if app.shows_requests:  # printing a request needs no cluster
-            return guess
-        raise
+            app.caution(
+                f"the mount could not be looked up, so this output assumes KV version 2 at {guess.mount}/. Name another"
+                " mount with -mount. For version 1, use `holdfast read`, `write`, `list` or `delete` instead of `kv`."
+            )
+        elif not isinstance(error, NotFound | PermissionDenied | Unimplemented):
+            raise
+        return guess
     mount_path = str(response["path"]).strip("/")
     if mount.strip("/") not in ("", mount_path):
         return guess

@@ -220,3 +220,19 @@ def test_denial_does_not_recommend_flag_that_command_rejects(running: Running) -
     assert (error["denied"], error["next"]) == ("read, with sudo, on sys/destinations", None)
     denial = examples.holdfast("run -secret=secret/myapp/db -- true", HOLDFAST_TOKEN=narrow, code=2)
     assert denial.splitlines()[1:] == ["Denied: read on secret/data/myapp/db"]
+
+
+@pytest.mark.parametrize("flag", ["-output-policy", "-output-curl-string"])
+def test_guessed_mount_is_reported(running: Running, flag: str) -> None:
+    examples = Examples(running, [])
+    mount = f"apps/kv{flag}"
+    examples.holdfast(f"secrets enable -path={mount} -version=1 kv")
+    narrow = examples.create_token("narrow", POLICY)
+
+    guessed = examples.print_request(flag, f"kv get {mount}/db", HOLDFAST_TOKEN=narrow)
+    assert guessed.code == 0
+    assert "assumes KV version 2 at apps/" in guessed.err
+
+    known = examples.print_request(flag, f"kv get {mount}/db")
+    assert (known.code, known.err) == (0, "")
+    assert examples.print_request(flag, f"read {mount}/db", HOLDFAST_TOKEN=narrow).out == known.out
