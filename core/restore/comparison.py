@@ -100,8 +100,10 @@ class Comparison:
             with self._tolerating_errors():
                 async for mount in _mounts(self._replaced(), self._tolerating_errors):
                     mounts[mount.prefix] = mount
+            # A mount that an unreadable table may list was not necessarily removed.
+            removed = self._restored_mounts.keys() - mounts.keys() if self.is_complete else set()
             mounts |= self._restored_mounts
-            await self._compare_passwords(mounts)
+            await self._compare_passwords(mounts, removed)
             for change in (await self._open_changes(self._replaced)).values():
                 with self._tolerating_errors():
                     await self._note_login(change)
@@ -148,10 +150,16 @@ class Comparison:
 
     # Passwords
 
-    async def _compare_passwords(self, mounts: dict[str, MountRef]) -> None:
-        # What an earlier restore left unrepaired is newer than the records of the same state.
-        known = await self._accounts(self._replaced, mounts) | await self._open_changes(self._replaced)
+    async def _compare_passwords(self, mounts: dict[str, MountRef], removed: set[str]) -> None:
         restored = await self._accounts(self._snapshot, self._restored_mounts)
+        known = {}
+        async for path, change in paced((await self._accounts(self._replaced, mounts)).items()):
+            with self._tolerating_errors():
+                # An earlier restore may have rewound what is left of a removed mount, so it confirms no password.
+                if change.mount.prefix not in removed or self._is_irreplaceable(change, restored.get(path)):
+                    known[path] = change
+        # What an earlier restore left unrepaired is newer than the records of the same state.
+        known |= await self._open_changes(self._replaced)
         for path, change in (await self._open_changes(self._snapshot)).items():
             known.setdefault(path, change)
             self.writes[path] = None
@@ -160,6 +168,13 @@ class Comparison:
                 await self._compare_password(
                     path, replace(change, newer=change.newer if path in known else None), restored.get(path)
                 )
+
+    def _is_irreplaceable(self, change: ChangedPassword, restored: ChangedPassword | None) -> bool:
+        """Return whether the snapshot lacks this password and the repair cannot rotate it, like a root password."""
+        declared = self._plugins.find(change)
+        if declared is None or declared.rotate is not None:
+            return False
+        return _is_outdated(declared, None if restored is None else restored.newer, change.newer)
 
     async def _compare_password(self, path: str, change: ChangedPassword, restored: ChangedPassword | None) -> None:
         declared = self._plugins.find(change)

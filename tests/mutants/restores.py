@@ -10,7 +10,7 @@ MUTANTS = (
     Mutant(
         "restore_forgets_unfinished_removals",
         "a secondary can never revoke the credentials of a mount that was enabled and disabled after the snapshot",
-        Edit(_COMPARISON, "Comparison.run", "await self._keep_removals()", "None"),
+        Edit(_COMPARISON, "Comparison._keep_removals", "self._removed_mounts(self._replaced())", "paced(())"),
         (f"{_TEST}unfinished_removal_of_a_later_mount_survives_restores",),
     ),
     Mutant(
@@ -36,8 +36,8 @@ MUTANTS = (
         Edit(
             _COMPARISON,
             "Comparison._compare_passwords",
-            "await self._accounts(self._replaced, mounts) | await self._open_changes(self._replaced)",
-            "await self._accounts(self._replaced, mounts)",
+            "known |= await self._open_changes(self._replaced)",
+            "pass",
         ),
         (f"{_TEST}return_to_the_safety_copy_leaves_nothing_to_repair",),
     ),

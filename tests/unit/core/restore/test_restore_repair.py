@@ -234,6 +234,34 @@ def test_static_role_of_a_disabled_mount_is_rotated() -> None:
     run(test)
 
 
+@pytest.mark.parametrize(
+    "order",
+    [
+        pytest.param(order, marks=() if order in ("0-0", "0-1", "1-01") else pytest.mark.exhaustive)
+        for order in map("".join, product("01", "-", ["", "-", "0", "1"], "01"))
+    ],
+)
+def test_retained_storage_does_not_hide_a_lost_password(order: str) -> None:
+    """order: the snapshots to restore. A digit is the number of rotations before one, and "-" lacks the mount."""
+
+    async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
+        snapshots = {"0": snapshot}
+        await site.write("db/rotate-role/app")
+        snapshots["1"] = await save(site)
+        await site.write("db/rotate-role/app")
+        await site.cluster.request("delete", "sys/mounts/db", token=site.token)
+        await asyncio.sleep(30)
+        snapshots["-"] = await save(site)
+        for name in order:
+            await restore(site, snapshots[name])
+        assert await reported(site) == ["db/config/main", "db/static-roles/app"]
+        assert not await repair(site)
+        await asyncio.sleep(30)
+        assert servers.accept(await read(site, "db/static-creds/app"))
+
+    run(test)
+
+
 def test_return_to_the_safety_copy_leaves_nothing_to_repair() -> None:
     async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
         await site.write("sys/mounts/later", type="database")
