@@ -65,8 +65,8 @@ def locate(app: App, client: Client, mount: str, path: str, *, whole_mount: bool
     except HoldfastError as error:
         if app.shows_requests:  # printing a request needs no cluster
             app.caution(
-                f"the mount could not be looked up, so this output assumes KV version 2 at {guess.mount}/. Name another"
-                " mount with -mount. For version 1, use `holdfast read`, `write`, `list` or `delete` instead of `kv`."
+                f"the mount could not be looked up, so this output assumes KV version 2 at {guess.mount}/. If that is"
+                " wrong, set -mount. For version 1, use `holdfast read`, `write`, `list` or `delete` instead of `kv`."
             )
         elif not isinstance(error, NotFound | PermissionDenied | Unimplemented):
             raise
