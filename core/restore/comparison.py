@@ -151,15 +151,13 @@ class Comparison:
     # Passwords
 
     async def _compare_passwords(self, mounts: dict[str, MountRef], removed: set[str]) -> None:
-        restored = await self._accounts(self._snapshot, self._restored_mounts)
-        known = {}
-        async for path, change in paced((await self._accounts(self._replaced, mounts)).items()):
-            with self._tolerating_errors():
-                # An earlier restore may have rewound what is left of a removed mount, so it confirms no password.
-                if change.mount.prefix not in removed or self._is_irreplaceable(change, restored.get(path)):
-                    known[path] = change
+        known = {
+            path: replace(change, is_uncertain=change.mount.prefix in removed)
+            async for path, change in paced((await self._accounts(self._replaced, mounts)).items())
+        }
         # What an earlier restore left unrepaired is newer than the records of the same state.
         known |= await self._open_changes(self._replaced)
+        restored = await self._accounts(self._snapshot, self._restored_mounts)
         for path, change in (await self._open_changes(self._snapshot)).items():
             known.setdefault(path, change)
             self.writes[path] = None
@@ -169,19 +167,14 @@ class Comparison:
                     path, replace(change, newer=change.newer if path in known else None), restored.get(path)
                 )
 
-    def _is_irreplaceable(self, change: ChangedPassword, restored: ChangedPassword | None) -> bool:
-        """Return whether the snapshot lacks this password and the repair cannot rotate it, like a root password."""
-        declared = self._plugins.find(change)
-        if declared is None or declared.rotate is not None:
-            return False
-        return _is_outdated(declared, None if restored is None else restored.newer, change.newer)
-
     async def _compare_password(self, path: str, change: ChangedPassword, restored: ChangedPassword | None) -> None:
         declared = self._plugins.find(change)
         if declared is None:
             raise FailedPrecondition("this node lacks the plugin")
         if not _is_outdated(declared, None if restored is None else restored.newer, change.newer):
-            return
+            if restored is None or not change.is_uncertain:
+                return
+            change = replace(change, newer=None)
         change = replace(change, restored=None)
         if mount := self._restored_mounts.get(change.mount.prefix):
             stored = await records.find(self._snapshot(), change.path, declared.record_type)

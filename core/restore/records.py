@@ -87,6 +87,8 @@ class ChangedPassword(msgspec.Struct, frozen=True, kw_only=True):
     """The account's record in the replaced state; None if it was deleted, so that its last password is unknown."""
     restored: bytes | None = None
     """The `fingerprint` of the snapshot's record at that path; None if the snapshot lacks the mount."""
+    is_uncertain: bool = False
+    """Whether `newer` is from the remaining storage of a removed mount, which an earlier restore may have rewound."""
     format: int = FORMAT
 
     @property

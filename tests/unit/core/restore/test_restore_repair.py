@@ -262,6 +262,29 @@ def test_retained_storage_does_not_hide_a_lost_password(order: str) -> None:
     run(test)
 
 
+def test_later_passwords_in_retained_storage_are_adopted_after_a_dismissal() -> None:
+    async def test(servers: Servers, without_mount: bytes, site: Site) -> None:
+        role = {"db_name": "main", "rotation_period": "720h"}
+        await site.write("sys/mounts/later", type="database")
+        await connect(site, "later", "second")
+        await site.write("later/static-roles/old", username="old", **role)
+        before_changes = await save(site)
+        await site.write("later/rotate-role/old")
+        await site.write("later/static-roles/new", username="new", **role)
+        logins = {name: await read(site, f"later/static-creds/{name}") for name in ("old", "new")}
+        await restore(site, without_mount)
+        findings = (await read(site, REPAIR))["findings"]
+        await site.write(f"{REPAIR}/dismiss", ids=[one["id"] for one in findings if one["action"] == "manual"])
+        await restore(site, before_changes)
+        assert not await repair(site)
+        await asyncio.sleep(30)
+        for name, login in logins.items():
+            assert (await read(site, f"later/static-creds/{name}"))["password"] == login["password"]
+            assert servers.accept(login)
+
+    run(test)
+
+
 def test_return_to_the_safety_copy_leaves_nothing_to_repair() -> None:
     async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
         await site.write("sys/mounts/later", type="database")
