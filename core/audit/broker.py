@@ -218,6 +218,13 @@ class AuditBroker:
             lane.add(waiting)
         return waiting.taken
 
+    def send_to_new_devices(self, entry: bytes, earlier: AuditBroker) -> None:
+        """Start delivering an entry that was given to an earlier broker to the devices that it did not have."""
+        lanes = [lane for lane in self._lanes if lane not in earlier._lanes]
+        waiting = _Waiting((entry,), len(lanes))
+        for lane in lanes:
+            lane.add(waiting)
+
     async def drain(self, name: str) -> None:
         """Wait for the deliveries in flight to one device, each of which ends by its deadline."""
         for lane in self._lanes:

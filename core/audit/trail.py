@@ -86,6 +86,8 @@ class AuditTrail:
         self._hashed_data: tuple[Any] | None = None
         self._noted: AuditEntry | None = None
         self._like: AuditEntry | None = None
+        self._decision_broker: AuditBroker | None = None
+        """The broker whose devices have been sent the request's entry."""
         self._decided = False
         self._deciding: asyncio.Future[bool] | None = None
         self._noted_as_is = False
@@ -231,6 +233,15 @@ class AuditTrail:
         if self._hasher is not None and not self._decided and self._noted is None:
             self._noted = self._entry("request", self._hasher, error, None, at)
             self._noted_as_is = True
+        elif self._like is not None and self._decision_broker is not self._broker:
+            self._repeat_decision()
+
+    def _repeat_decision(self) -> None:
+        """Send the request's entry to the devices that only a later evaluation saw, as on a follower that lagged."""
+        assert self._like is not None
+        if self._broker is not None and self._decision_broker is not None:
+            self._broker.send_to_new_devices(self._like.encode(), self._decision_broker)
+        self._decision_broker = self._broker
 
     async def decision(self) -> None:
         """Record that the request was allowed, before anything is changed. Raises AuditFailed."""
@@ -245,6 +256,7 @@ class AuditTrail:
         if self._noted is not None:
             assert self._broker is not None, "a noted entry implies a broker"
             self._like, self._noted, self._decided = self._noted, None, True
+            self._decision_broker = self._broker
             if self._broker.active:
                 self._deciding = self._broker.begin((self._like.encode(),))
 
@@ -258,6 +270,8 @@ class AuditTrail:
     def close(self, reason: str) -> None:
         """If `begin_decision` wrote the request's entry, add a response entry that says why it had no effect here."""
         if self._like is not None and self._broker is not None:
+            if self._decision_broker is not self._broker:
+                self._repeat_decision()
             entry = msgspec.structs.replace(
                 self._like,
                 type="response",

@@ -3,6 +3,7 @@
 import asyncio
 import json
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Any, NoReturn
 
 import pytest
@@ -22,6 +23,7 @@ from holdfast.proto.errors import (
     HoldfastError,
     InvalidArgument,
     NotFound,
+    NotLeader,
     OutcomeUnknown,
     Sealed,
     Unauthenticated,
@@ -149,6 +151,43 @@ async def test_write_waits_for_audit_device_enabled_during_request(
     with pytest.raises(AuditFailed):
         await node.ask("update", "secret/data/x", {"data": {}})
     assert node.consensus.proposed == []
+
+
+@pytest.mark.parametrize("added", [1, 2])
+@pytest.mark.parametrize("error", [None, Unavailable, NotLeader])
+async def test_further_device_enabled_during_request_gets_both_entries(
+    monkeypatch: pytest.MonkeyPatch, added: int, error: type[HoldfastError] | None
+) -> None:
+    devices = [RecordingAuditDevice("0")]
+
+    class Source:
+        broker = AuditBroker(devices)
+
+        async def current(self, txn: Transaction) -> AuditBroker:
+            return self.broker
+
+    source = Source()
+    node = await CoreNode(audit=source).bootstrap()
+    propose = node.consensus.propose
+
+    async def enabling(batch: Batch, **how: Any) -> Outcome:
+        if len(devices) <= added:
+            devices.append(RecordingAuditDevice(str(len(devices))))
+            source.broker = AuditBroker(devices, predecessor=source.broker)
+            node.core.clear_caches()
+            return Conflicted(b"")
+        if error is not None:
+            monkeypatch.undo()
+            raise error("injected")
+        return await propose(batch, **how)
+
+    monkeypatch.setattr(node.consensus, "propose", enabling)
+    with pytest.raises(error) if error is Unavailable else nullcontext():
+        await node.ask("update", "secret/data/x", {"data": {}})
+    await source.broker.close()
+    attempts = 2 if error is NotLeader else 1
+    assert [entry.type for entry in devices[0].entries] == ["request", "response"] * attempts
+    assert [device.entries for device in devices[1:]] == [devices[0].entries] * added
 
 
 async def test_no_proposal_or_rejection_precedes_request_audit() -> None:
