@@ -55,6 +55,19 @@ def last_index(running: Running, node: LocalNode) -> int:
     return next(peer.match_index for peer in peers if peer.node_id == node.node_id)
 
 
+def write_until_trimmed(running: Running, index: int) -> None:
+    """Write until the leader's log begins above an index.
+
+    No fixed number of writes suffices, because a stopped member holds back compaction for `away_s`.
+    """
+
+    def trimmed() -> bool:
+        write_many(running, 40, name="more")
+        return trimmed_beyond(running, index)
+
+    eventually(trimmed, "the log is trimmed although a member is away")
+
+
 def away_until_trimmed(running: Running, name: str, *, writes: int, size: int = 20) -> LocalNode:
     """Kill a follower, and write until the others have trimmed what it misses."""
     leader = running.cluster.wait_serving()
@@ -62,10 +75,5 @@ def away_until_trimmed(running: Running, name: str, *, writes: int, size: int = 
     index = last_index(running, away)
     away.kill()
     write_many(running, writes, name=name, size=size)
-
-    def trimmed() -> bool:
-        write_many(running, 40, name="more")
-        return trimmed_beyond(running, index)
-
-    eventually(trimmed, "the log is trimmed although a member is away")
+    write_until_trimmed(running, index)
     return away

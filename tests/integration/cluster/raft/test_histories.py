@@ -19,6 +19,7 @@ from support.running import (
     running_cluster,
     write_probe_secret,
 )
+from support.trimmed import events, last_index, write_until_trimmed
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
@@ -177,16 +178,18 @@ def test_member_that_missed_the_assignment_catches_up_by_log_and_by_snapshot(tmp
         eventually(lambda: client.logical.write("sys/feature-level", {}), "the level is raised")
         assigned = eventually(lambda: history_id(running, others[0]), "the cluster has an ID")
 
-        for writes in (1, 400):
+        for by_snapshot in (False, True):
+            index = eventually(lambda: last_index(running, late), "the leader knows the member's position")
             late.stop()
             shutil.rmtree(late.data_dir)
             shutil.copytree(tmp_path / late.node_id, late.data_dir)
-            for _ in range(writes):
-                client.kv.put("missed", {"writes": writes})
+            client.kv.put("missed", {"by_snapshot": by_snapshot})
+            if by_snapshot:
+                write_until_trimmed(running, index)
             running.restart([late])
             await_serving(running, [late])
             assert history_id(running, late) == assigned
-        assert "snapshot_installed" in late.log_tail(200)
+            assert bool(events(late, "snapshot_installed")) == by_snapshot
 
 
 @pytest.mark.exhaustive
