@@ -269,6 +269,9 @@ class AuditTrail:
 
     def close(self, reason: str) -> None:
         """If `begin_decision` wrote the request's entry, add a response entry that says why it had no effect here."""
+        if self.approved is not None:
+            self.approved.close(reason)
+            self.approved = None
         if self._like is not None and self._broker is not None:
             if self._decision_broker is not self._broker:
                 self._repeat_decision()

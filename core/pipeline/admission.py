@@ -513,7 +513,8 @@ class Admission:
         request = waiting.request(call.request)
         if waiting.node not in ("", call.request.forwarded_by or self.node_id):
             raise FailedPrecondition(f"this request targets node {waiting.node}: unwrap it on that node, with -address")
-        call.trail.approved = trail = call.trail.another(request)
+        # An earlier evaluation may have recorded the request's entry already.
+        call.trail.approved = trail = call.trail.approved or call.trail.another(request)
         target = await self.locate(Call(request, call.deadline, trail, approval=waiting), txn)
         admitted = await self.route(target, await self.identify(target))
         await trail.decision()

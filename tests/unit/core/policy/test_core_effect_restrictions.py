@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from itertools import product
 from typing import Any
 
 import pytest
 from support.core_node import CoreNode
 from support.node.pki import pki
 
+from holdfast.cluster.raft.consensus import Conflicted, Outcome
 from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
@@ -18,7 +20,8 @@ from holdfast.engines.kv import KvEngine
 from holdfast.engines.kv.listing import detailed
 from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.transit import TransitEngine
-from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import InvalidArgument, NotFound, NotLeader, PermissionDenied, Unauthenticated
+from holdfast.storage.batch import Batch
 from holdfast.storage.transaction import Transaction
 
 ALL = "create read update patch delete list"
@@ -374,9 +377,8 @@ async def test_an_audit_entry_names_the_effects_of_a_second_route() -> None:
     assert log.lines[-1]["effects"] == [{"name": "secret.purge", "path": "secret/purge/a"}]
 
 
-async def test_an_approval_on_the_canonical_route_is_required_and_audited_on_a_second_route() -> None:
-    log = Log()
-    node = await start(log)
+async def approved_request(node: CoreNode) -> str:
+    """Return the wrapping token of an approved request to a second route."""
     group = 'control_group = { factor "f" { identity { group_names = ["g"]\napprovals = 1 } } }'
     requester = await login(node, "ann", rule("transit/*", ALL), rule("transit/encrypt/k", "update", group))
     approver = await login(node, "bob", rule("sys/control-group/*", "update"))
@@ -386,9 +388,42 @@ async def test_an_approval_on_the_canonical_route_is_required_and_audited_on_a_s
     assert pending is not None
     accessor = {"accessor": pending["accessor"]}
     await node.ask("update", "sys/control-group/authorize", accessor, token=approver["client_token"])
+    return pending["token"]
+
+
+async def test_an_approval_on_the_canonical_route_is_required_and_audited_on_a_second_route() -> None:
+    log = Log()
+    node = await start(log)
+    wrapping_token = await approved_request(node)
     log.take()
-    assert (await node.ask("update", "sys/wrapping/unwrap", token=pending["token"]))["value"]
+    assert (await node.ask("update", "sys/wrapping/unwrap", token=wrapping_token))["value"]
     assert log.take()[-2:] == [("response", "transit/jose/encrypt/k", ""), ("response", "sys/wrapping/unwrap", "")]
+
+
+@pytest.mark.parametrize("failures", [*product(["conflict", "leader change"], repeat=2)], ids=", ".join)
+async def test_repeated_evaluation_of_an_approved_request_leaves_paired_entries(
+    monkeypatch: pytest.MonkeyPatch, failures: tuple[str, ...]
+) -> None:
+    log = Log()
+    node = await start(log)
+    wrapping_token = await approved_request(node)
+    propose, remaining = node.consensus.propose, iter(failures)
+
+    async def fail_first(batch: Batch, **options: Any) -> Outcome:
+        failure = next(remaining, None)
+        if failure == "leader change":
+            raise NotLeader("injected")
+        return Conflicted(b"") if failure else await propose(batch, **options)
+
+    monkeypatch.setattr(node.consensus, "propose", fail_first)
+    log.take()
+    assert (await node.ask("update", "sys/wrapping/unwrap", token=wrapping_token))["value"]
+    paths = ["sys/wrapping/unwrap", "transit/jose/encrypt/k"]
+    expected = []
+    for error in ["NOT_LEADER"] * failures.count("leader change") + [""]:
+        expected += [("request", path, "") for path in paths]
+        expected += [("response", path, error) for path in reversed(paths)]
+    assert log.take() == expected
 
 
 async def test_periodic_work_is_audited_and_obeys_a_denial_for_everyone() -> None:
