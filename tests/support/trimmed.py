@@ -44,8 +44,11 @@ def events(node: LocalNode, event: str) -> list[dict[str, object]]:
 
 def trimmed_beyond(running: Running, index: int) -> bool:
     """Whether the leader's log begins above an index."""
-    leader = running.cluster.wait_serving()
-    return any(int(str(line["first_index"])) > index + 1 for line in events(leader, "log_trimmed"))
+    return _has_trimmed(running.cluster.wait_serving(), index)
+
+
+def _has_trimmed(node: LocalNode, index: int) -> bool:
+    return any(int(str(line["first_index"])) > index + 1 for line in events(node, "log_trimmed"))
 
 
 def last_index(running: Running, node: LocalNode) -> int:
@@ -56,14 +59,14 @@ def last_index(running: Running, node: LocalNode) -> int:
 
 
 def write_until_trimmed(running: Running, index: int) -> None:
-    """Write until the leader's log begins above an index.
+    """Write until the log of every running node begins above an index, since any of them may become the leader.
 
     No fixed number of writes suffices, because a stopped member holds back compaction for `away_s`.
     """
 
     def trimmed() -> bool:
         write_many(running, 40, name="more")
-        return trimmed_beyond(running, index)
+        return all(_has_trimmed(node, index) for node in running.cluster.nodes if node.running)
 
     eventually(trimmed, "the log is trimmed although a member is away")
 
