@@ -27,7 +27,7 @@ from holdfast.core.policy.acl import Decision
 from holdfast.core.request import URI_HEADER, AuditedHeader, Operation, Request, Response, StoredJson
 from holdfast.core.tokens import TokenEntry
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.proto.errors import HoldfastError
+from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
 
 _CACHED_BYTES_MAX = 3072
@@ -90,6 +90,7 @@ class AuditTrail:
         """The broker whose devices have been sent the request's entry."""
         self._decided = False
         self._deciding: asyncio.Future[bool] | None = None
+        self._decision_failure: AuditFailed | None = None
         self._noted_as_is = False
         self._audit_caller: AuditCaller | None = None
         self._vault: VaultFields | None = None
@@ -244,11 +245,20 @@ class AuditTrail:
         self._decision_broker = self._broker
 
     async def decision(self) -> None:
-        """Record that the request was allowed, before anything is changed. Raises AuditFailed."""
+        """Record that the request was allowed, before anything is changed. Raises AuditFailed.
+
+        A failure is raised again by later calls, because the error of an evaluation with outdated reads is discarded.
+        """
+        if self._decision_failure is not None:
+            raise self._decision_failure
         self.begin_decision()
         if self._deciding is not None:
             begun, self._deciding = self._deciding, None
-            await self.recorded(begun)
+            try:
+                await self.recorded(begun)
+            except AuditFailed as error:
+                self._decision_failure = error
+                raise
 
     def begin_decision(self) -> None:
         """Start writing the audit entry that says the request was allowed. `decision` waits for the write."""
@@ -283,7 +293,7 @@ class AuditTrail:
                 phrase=reason.lower().replace("_", " "),
             )
             self._broker.begin((entry.encode(),))
-            self._like = None
+            self._like = self._decision_failure = None
             self._decided = False  # another attempt gets its own entries
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:
@@ -335,7 +345,10 @@ class AuditTrail:
         self._decided = True
         if self._subrequests is None and self.approved is None and self.delegated is None:
             return lines
-        approved = () if self.approved is None else self.approved.lines_of_outcome(response=response, error=error)
+        approved: Sequence[bytes] = ()
+        if self.approved is not None:
+            self.approved._broker = self._broker  # noqa: SLF001  (the last evaluation may not have reached that trail)
+            approved = self.approved.lines_of_outcome(response=response, error=error)
         return (*lines[:-1], *self.take_subrequest_lines(), *self._delegated_lines(error), *approved, lines[-1])
 
     def _delegated_lines(self, error: HoldfastError | None) -> Sequence[bytes]:
