@@ -245,7 +245,7 @@ class AuditTrail:
         self._decision_broker = self._broker
 
     async def decision(self) -> None:
-        """Record that the request was allowed, before anything is changed. Raises AuditFailed.
+        """Record the noted decision, or else that the request was allowed, before any change. Raises AuditFailed.
 
         A failure is raised again by later calls, because the error of an evaluation with outdated reads is discarded.
         """
@@ -293,7 +293,7 @@ class AuditTrail:
                 phrase=reason.lower().replace("_", " "),
             )
             self._broker.begin((entry.encode(),))
-            self._like = self._decision_failure = None
+            self._like = self._deciding = self._decision_failure = None
             self._decided = False  # another attempt gets its own entries
 
     async def outcome(self, *, response: Response | None = None, error: HoldfastError | None = None) -> None:

@@ -102,6 +102,8 @@ class WritePath:
             raise
         except HoldfastError as error:
             if call.trail.token is not None and call.trail.token.num_uses:
+                call.trail.decided(error)
+                await call.trail.decision()
                 await self._consume_use(write)
             if isinstance(error, LoginDenied):
                 origin = {"id": call.request.id, "remote_address": call.request.remote_address}

@@ -25,6 +25,7 @@ from holdfast.proto.errors import (
     NotFound,
     NotLeader,
     OutcomeUnknown,
+    PermissionDenied,
     Sealed,
     Unauthenticated,
     Unavailable,
@@ -440,3 +441,22 @@ async def test_close_waits_for_pending_entries() -> None:
     await node.ask("read", "sys/mounts")
     await node.core._intake.audit.close()
     assert len(slow.entries) == 2
+
+
+@pytest.mark.parametrize("operation", ["read", "update"])
+async def test_denial_consumes_a_token_use_only_after_it_is_audited(operation: str) -> None:
+    device = RecordingAuditDevice()
+    node = await CoreNode(audit=AuditBroker([device])).bootstrap()
+    token = await node.token_by("auth/token/create", {"policies": ["default"], "num_uses": 5})
+    device.entries.clear()
+    device.failing_from = 0
+    with pytest.raises(AuditFailed):
+        await node.ask(operation, "secret/data/x", token=token)
+    device.failing_from = 100
+    with pytest.raises(PermissionDenied):
+        await node.ask(operation, "secret/data/x", token=token)
+    assert [(entry.type, entry.error) for entry in device.entries] == [
+        ("request", "PERMISSION_DENIED"),
+        ("response", "PERMISSION_DENIED"),
+    ]
+    assert (await node.ask("update", "auth/token/lookup", {"token": token}))["num_uses"] == 4
