@@ -1,0 +1,39 @@
+'''The changes of behavior since the last release. Each is declared once, in `CORRECTIONS` of its area's module.
+
+A declaration gives the row in the upgrade notes, the check of `upgrade-check`, and the differences that the comparison
+with the release accepts (`make compare-releases`). The modules of this package are discovered. For example:
+
+    """Corrections of tokens."""
+
+    from holdfast.client.upgrade.corrections.declaration import Correction, Difference
+
+    CORRECTIONS = (
+        Correction(
+            area="token periods",
+            change="In Vault mode, the mount's maximum TTL limits a token's period",
+            action="Raise `max_lease_ttl`, or renew more often",
+            reason="Vault",
+            check=find_long_periods,  # or what the change depends on: "your clients and scripts"
+            differences=(
+                Difference(request="POST auth/token/renew(-self)?", field="auth.lease_duration", vault_mode=True),
+            ),
+        ),
+    )
+'''
+
+from __future__ import annotations
+
+import importlib
+import pkgutil
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+RELEASE = "0.6.0"
+"""The last release that has the earlier behavior."""
+
+
+def load_corrections() -> tuple[Correction, ...]:
+    """Return the corrections of all areas, in the order of their modules' names."""
+    names = sorted(module.name for module in pkgutil.iter_modules(__path__) if module.name != "declaration")
+    modules = [importlib.import_module(f"{__name__}.{name}") for name in names]
+    return tuple(correction for module in modules for correction in module.CORRECTIONS)

@@ -1,0 +1,44 @@
+"""The declaration of a change of behavior. The package's docstring has an example."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal
+
+from holdfast.client.upgrade.checks import Check
+
+
+@dataclass(frozen=True, kw_only=True)
+class Difference:
+    """Results that may differ from the release's. Each pattern is a regular expression for the whole text."""
+
+    request: str
+    """A pattern for the request, as the comparison prints it: `POST auth/token/create`, or `holdfast read ...`."""
+    field: str
+    """A pattern for `status`, `exit_code`, or the path of a field, such as `data.keys.0`."""
+    before: str = ".*"
+    """A pattern for the release's value, as the comparison prints it. A missing field is `<absent>`."""
+    after: str = ".*"
+    """A pattern for the new value."""
+    vault_mode: bool | None = None
+    """The only mode in which the results differ, or None for both."""
+    wider_access: str = ""
+    """Who gains which access, and why that is right. Without it, no difference that widens access is accepted."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Correction:
+    """The correction of a wrong result. Its texts are cells of the upgrade notes: Markdown without a final period."""
+
+    area: str
+    """A short, unique name."""
+    change: str
+    """What behaves differently."""
+    action: str
+    """What to do, or "". `upgrade-check` prints it with the affected objects."""
+    reason: Literal["security", "safety", "Vault"]
+    """Why the earlier behavior is not kept. The upgrade notes define the values."""
+    check: Check | str
+    """Finds the affected objects. A string names what the change depends on, which the cluster does not show."""
+    differences: tuple[Difference, ...] = ()
+    """What the comparison accepts. Empty if no generated request shows the change, as with periodic work."""
