@@ -33,6 +33,9 @@ class FeatureLevel(enum.IntEnum):
     V0_6 = 5
     """The formats that release 0.6.0 added."""
 
+    V0_7 = 6
+    """The formats that release 0.7.0 added."""
+
     def require(self, needed: FeatureLevel, feature: str) -> None:
         """Raise FailedPrecondition if this level is below `needed`. `feature` is the subject of the error message."""
         if self < needed:
