@@ -18,12 +18,9 @@ def test_upgrade_and_rollback(release: Release) -> None:
     release.wait_until_healthy()
     release.run("vault kv put secret/app release=last")
 
-    with release.interrupted_traffic() as failures:
+    with release.traffic():
         release.upgrade({"image": {"tag": "current"}})
     check_version(release, holdfast.__version__)
-    # A pod of 0.5.0 closes its connections without notice when it stops, which can cost each client one request.
-    print(failures)
-    assert len(failures) <= 2 * len(release.pod_names()), "\n".join(failures)
     release.run("vault kv put secret/app release=current")
 
     with release.traffic():

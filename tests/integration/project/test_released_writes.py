@@ -12,11 +12,7 @@ from support.released.writes import NodePair, Parameter, node_pair
 
 pytestmark = pytest.mark.slow
 
-EXEMPT: dict[Parameter, str] = {
-    Parameter("sys/leases/revoke-prefix/sample", "local"): "not stored; it only selects the result",
-    Parameter("sys/revoke-prefix/sample", "local"): "likewise",
-    Parameter("sys/replication/performance/secondary/enable", "skip_audit_devices"): "not stored; 0.5.0 always skips",
-}
+EXEMPT: dict[Parameter, str] = {}
 """The new parameters that are not rejected below a feature level, each with the reason why that is safe.
 
 A node of the last release ignores such a parameter, and drops it when it writes the record.

@@ -1,12 +1,13 @@
-"""The documented upgrade from the last release, under load, with workers and a performance secondary."""
+"""The documented upgrade from each of the last two releases, under load, with workers and a performance secondary."""
 
 import contextlib
 import threading
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 from support.command import Holdfast
-from support.released import LAST_RELEASE, install
+from support.released import RELEASES, install
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
@@ -60,9 +61,9 @@ def application(running: Running, name: str) -> Iterator[Application]:
     print(f"{name}: {3 * thread.rounds} requests")
 
 
-def use_last_release(cluster: LocalCluster) -> None:
+def use_release(release: str, cluster: LocalCluster) -> None:
     for node in cluster.nodes:
-        install(node, LAST_RELEASE)
+        install(node, release)
         configure(node, workers=1)
 
 
@@ -87,10 +88,11 @@ def upgrade(running: Running, node: LocalNode) -> None:
 @pytest.mark.slow
 @pytest.mark.exhaustive
 @pytest.mark.timeout(900)
-def test_rolling_upgrade_with_workers_and_a_performance_secondary_fails_no_request() -> None:
+@pytest.mark.parametrize("release", list(RELEASES)[-2:])
+def test_rolling_upgrade_with_workers_and_a_performance_secondary_fails_no_request(release: str) -> None:
     with (
-        running_cluster(3, use_last_release) as primary,
-        running_cluster(3, use_last_release) as secondary,
+        running_cluster(3, partial(use_release, release)) as primary,
+        running_cluster(3, partial(use_release, release)) as secondary,
         primary.client() as london,
         secondary.client() as rome,
     ):

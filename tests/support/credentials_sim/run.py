@@ -22,8 +22,6 @@ from holdfast.server.replication import activation
 
 STEP_COUNT = 50
 
-_FAILING_IN_LAST_RELEASE = ("SQL_ASCII", "EUC_TW")
-
 Step = Callable[[World], Awaitable[object]]
 
 
@@ -95,8 +93,6 @@ def run_scenario(scenario: Step, seed: int) -> Result:
 
     link = Link()
     encoding = ENCODINGS[seed % len(ENCODINGS)]
-    if uses_last_release(seed) and encoding in _FAILING_IN_LAST_RELEASE:
-        encoding = "UTF8"
     with running_servers(encoding) as servers, real_drivers(link, current), ExitStack() as stack:
         return simulate(seed, partial(World, servers, link), run, "simulate-credentials")
 

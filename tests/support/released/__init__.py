@@ -13,8 +13,15 @@ from support import no_clouds
 from holdfast.client.local_node import LocalNode, daemon_command
 
 RELEASED = Path(__file__).parents[2] / "released"
-RELEASES = {"0.1.0": "4d218e3", "0.2.0": "facea219", "0.3.0": "f4381824", "0.4.0": "63e784e5", "0.5.0": "bb27d465"}
-SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4}
+RELEASES = {
+    "0.1.0": "4d218e3",
+    "0.2.0": "facea219",
+    "0.3.0": "f4381824",
+    "0.4.0": "63e784e5",
+    "0.5.0": "bb27d465",
+    "0.6.0": "0b0592b6",
+}
+SUPPORTED_LEVELS = {"0.1.0": 1, "0.2.0": 1, "0.3.0": 2, "0.4.0": 3, "0.5.0": 4, "0.6.0": 5}
 LAST_RELEASE = list(RELEASES)[-1]
 
 _SOURCES = Path(sys.prefix, "released-sources")
