@@ -20,7 +20,11 @@ from holdfast.auth.cert.revocation import (
     build_crl_metadata,
     check_crl,
     check_successor,
+    covers,
     fetch_crl,
+    is_same_name,
+    is_signed_by,
+    key_id_of,
     parse_crl,
 )
 from holdfast.auth.common.http_client import BYTES_MAX, check_http_url
@@ -72,8 +76,10 @@ _IMPORT: Mapping[str, Field] = {
 }
 
 
-async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datetime) -> None:
-    """Raise Revoked if a CRL lists a certificate of the chain, or cannot be trusted."""
+async def check(
+    view: StorageView, chain: Sequence[x509.Certificate], anchors: Sequence[x509.Certificate], now: datetime
+) -> None:
+    """Raise Revoked if a CRL lists a certificate of the chain, or cannot be trusted. anchors: those of the role."""
     async for name in scan(view, "crls"):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
         if listed is not None and listed.serials_only:
@@ -81,12 +87,14 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
                 raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
             continue
         for place, certificate in enumerate(chain):
-            if listed is None or not listed.about(certificate):
+            if listed is None or not is_same_name(listed.issuer, certificate.issuer.public_bytes()):
                 continue
-            issuer = chain[place + 1] if place + 1 < len(chain) else None
-            if issuer is None and place and certificate.issuer == certificate.subject:
+            if 0 < place == len(chain) - 1 and certificate.issuer == certificate.subject:
                 continue  # a root CA
-            check_crl(listed, await _load_crl(view, name), certificate, issuer, now)
+            crl = await _load_crl(view, name)
+            if not covers(listed, crl, chain[place:], anchors):
+                continue
+            check_crl(listed, crl, certificate, now)
             fallback = Fallback(f"crls/{name}", "certificates are checked against an outdated CRL")
             if listed.is_overdue(now):
                 fallback.report_use("the CRL is past its next update time")
@@ -94,10 +102,13 @@ async def check(view: StorageView, chain: Sequence[x509.Certificate], now: datet
                 fallback.report_end()
 
 
-async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: bytes) -> bool:
+async def lists_serial(
+    view: StorageView, serial: int, issuer: bytes, key_id: bytes, anchors: Sequence[x509.Certificate]
+) -> bool:
     """Return whether a CRL of a CA lists a serial number.
 
     issuer: the CA's name, in DER. key_id: the CA's key ID. Either is empty if it is unknown.
+    anchors: the role's certificates. If the CA is among them, its key tells its CRLs from those of a namesake.
     """
     async for name in scan(view, "crls"):
         listed = await view.parsed(f"crls/{name}", _decode_crl_metadata)
@@ -105,12 +116,15 @@ async def lists_serial(view: StorageView, serial: int, issuer: bytes, key_id: by
             if await _has_imported_serial(view, name, [serial]):
                 return True
             continue
-        if listed is None or (issuer and issuer != listed.issuer):
-            continue
-        if key_id and listed.key_id and key_id != listed.key_id:
+        if listed is None or (issuer and not is_same_name(issuer, listed.issuer)):
             continue
         crl = await _load_crl(view, name)
-        if crl.get_revoked_certificate_by_serial_number(serial) is not None:
+        if crl.get_revoked_certificate_by_serial_number(serial) is None:
+            continue
+        if listed.names_exactly(issuer, key_id):
+            return True
+        cas = [ca for ca in anchors if key_id and key_id_of(ca, x509.SubjectKeyIdentifier) == key_id]
+        if not cas or any(is_signed_by(crl, ca) for ca in cas):
             return True
     return False
 
@@ -156,11 +170,14 @@ async def fetch_next(
     async def refresh(name: str, listed: CrlMetadata) -> bool:
         with in_lane(listed.url):
             crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
+        metadata = build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open)
         if not listed.serials_only:  # an imported CRL has no issuer or date to compare
             existing = await _load_crl(view, name)
             trusted = [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
             check_successor(crl, existing, trusted)
-        _put(view, name, crl, build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open))
+            # Nodes up to 0.6.0 match by these alone, and would stop applying the CRL if they changed.
+            metadata = msgspec.structs.replace(metadata, issuer=listed.issuer, key_id=listed.key_id)
+        _put(view, name, crl, metadata)
         return True
 
     due = []

@@ -135,7 +135,8 @@ class CertMethod:
         if config.disable_binding:
             issuer = bytes.fromhex(metadata.get(_ISSUER, ""))
             key_id = bytes.fromhex(metadata["authority_key_id"].replace(":", ""))
-            if await lists.lists_serial(view, int(metadata["serial_number"]), issuer, key_id):
+            anchors = bindings.read(role.certificate, "certificate")
+            if await lists.lists_serial(view, int(metadata["serial_number"]), issuer, key_id, anchors):
                 raise FailedPrecondition(
                     "the client certificate that was used to log in was revoked: log in again with a new certificate"
                 )
@@ -237,7 +238,7 @@ async def _check(ctx: HandlerContext, view: StorageView, name: str, role: Role, 
     anchors = bindings.read(role.certificate, "certificate")
     verified = bindings.chain_to(anchors, presented, ctx.now)
     chain = tuple(bindings.complete_chain(verified, (*anchors, *presented.others)))
-    await lists.check(view, chain, ctx.now)
+    await lists.check(view, chain, anchors, ctx.now)
     if role.ocsp_enabled:
         if len(chain) < 2:
             raise LoginRejected("OCSP needs the certificate's CA: add it to the role's certificate")

@@ -28,6 +28,7 @@ SKEW = timedelta(minutes=5)
 FRESH = timedelta(hours=1)
 """The validity of an OCSP response that has no nextUpdate, unless the role sets ocsp_this_update_max_age."""
 
+_PRINTABLE_AS_UTF8 = bytes.maketrans(b"\x13", b"\x0c")
 
 _WHO_LISTS = "the CRL server"
 _WHO_ANSWERS = "the OCSP server"
@@ -41,7 +42,7 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """A CRL's metadata.
 
     url: where the CRL is fetched from, if it is. issuer: the CA's name, in DER. key_id: the authority key ID, if
-        present.
+        present. Both are those of the first CRL from the URL.
     next_update, fetched: Unix seconds, or 0. fail_open: whether logins are allowed after next_update.
     serials_only: the CRL was imported from Vault, which stores only its serial numbers and applies them to every CA.
     """
@@ -59,15 +60,28 @@ class CrlMetadata(msgspec.Struct, frozen=True, kw_only=True):
         """Return whether the CRL is past its next update time."""
         return 0 < self.next_update < (now - SKEW).timestamp()
 
-    def about(self, certificate: x509.Certificate) -> bool:
-        """Return whether the CRL covers a certificate."""
-        if certificate.issuer.public_bytes() != self.issuer:
-            return False
-        try:
-            key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-        except x509.ExtensionNotFound:
-            key_id = None
-        return not self.key_id or not key_id or key_id == self.key_id
+    def names_exactly(self, issuer: bytes, key_id: bytes) -> bool:
+        """Return whether the CRL claims to be from the CA with this DER name and key ID. Either is empty if unknown.
+
+        A CRL that does not may still be that CA's: reissuing a CA can change its key ID, and its name's encoding.
+        """
+        return issuer in (b"", self.issuer) and (not self.key_id or key_id in (b"", self.key_id))
+
+
+def is_same_name(first: bytes, second: bytes) -> bool:
+    """Compare DER names, ignoring ASCII letter case and the choice of PrintableString or UTF8String."""
+    return first.lower().translate(_PRINTABLE_AS_UTF8) == second.lower().translate(_PRINTABLE_AS_UTF8)
+
+
+def key_id_of(
+    signed: x509.Certificate | x509.CertificateRevocationList,
+    kind: type[x509.AuthorityKeyIdentifier | x509.SubjectKeyIdentifier] = x509.AuthorityKeyIdentifier,
+) -> bytes:
+    """Return the authority's or the subject's key ID, or b"" if there is none."""
+    try:
+        return signed.extensions.get_extension_for_class(kind).value.key_identifier or b""
+    except x509.ExtensionNotFound:
+        return b""
 
 
 def fetch_crl(url: str) -> bytes:
@@ -93,34 +107,41 @@ def build_crl_metadata(
     found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool
 ) -> CrlMetadata:
     """Return the metadata to store with a CRL."""
-    try:
-        key_id = found.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-    except x509.ExtensionNotFound:
-        key_id = None
     expires_at = found.next_update_utc
     return CrlMetadata(
         url=url,
         issuer=found.issuer.public_bytes(),
-        key_id=key_id or b"",
+        key_id=key_id_of(found),
         next_update=0 if expires_at is None else int(expires_at.timestamp()),
         fetched=int(now.timestamp()),
         fail_open=fail_open,
     )
 
 
-def check_crl(
+def covers(
     listed: CrlMetadata,
     crl: x509.CertificateRevocationList,
-    certificate: x509.Certificate,
-    issuer: x509.Certificate | None,
-    now: datetime,
-) -> None:
-    """Raise Revoked if a CRL that covers the certificate lists it, or cannot be trusted.
+    chain: Sequence[x509.Certificate],
+    anchors: Sequence[x509.Certificate],
+) -> bool:
+    """Return whether a CRL with the name of a certificate's CA applies to it. Raises Revoked if the CRL is forged.
 
-    listed: the CRL's metadata. issuer: the certificate's CA, or None if it is unknown.
+    It does unless the CA's key proves that another CA signed it. A key that only the client vouches for proves nothing.
+
+    chain: the certificate and its known CAs. anchors: the role's certificates.
     """
-    if issuer is not None and not _signed(crl, issuer):
+    certificate, *cas = chain
+    if not cas or is_signed_by(crl, cas[0]):
+        return True
+    if listed.names_exactly(certificate.issuer.public_bytes(), key_id_of(certificate)):
         raise Revoked("a CRL is not signed by the CA that it names")
+    return not any(ca in anchors for ca in cas)
+
+
+def check_crl(
+    listed: CrlMetadata, crl: x509.CertificateRevocationList, certificate: x509.Certificate, now: datetime
+) -> None:
+    """Raise Revoked if a CRL that covers the certificate lists it, or is overdue and must not be used."""
     if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
         raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
     if not listed.fail_open and listed.is_overdue(now):
@@ -134,28 +155,36 @@ def check_successor(
 
     CRLs are usually fetched without TLS, so the new one must be signed by the same CA, have the same scope and not be
     older. If that CA is not among `cas`, the signature is checked at each login instead, against the client's chain.
+    That detects a forgery only by the name and the key ID, so those must then stay the same.
     """
-    signers = [ca for ca in cas if ca.subject == stored.issuer and _signed(stored, ca)]
-    if signers and not _signed(fetched_crl, signers[0]):
+    name = stored.issuer.public_bytes()
+    fetched_name = fetched_crl.issuer.public_bytes()
+    namesakes = [ca for ca in cas if ca.subject == stored.issuer or is_same_name(ca.subject.public_bytes(), name)]
+    signers = [ca for ca in namesakes if is_signed_by(stored, ca)]
+    if signers and not is_signed_by(fetched_crl, signers[0]):
         raise Rejected(
             "the fetched CRL is not signed by the CA of the stored CRL: if the CA changed, write crls/<name> again"
         )
-    if _scope(fetched_crl) != _scope(stored):
+    if not is_same_name(fetched_name, name) or _scope(fetched_crl) != _scope(stored):
         raise Rejected(
             "the fetched CRL covers other certificates than the stored CRL: to accept this, write crls/<name> again"
+        )
+    if not signers and (fetched_name, key_id_of(fetched_crl)) != (name, key_id_of(stored)):
+        raise Rejected(
+            "the fetched CRL identifies its CA differently than the stored CRL, and no role has that CA to verify it:"
+            " to accept it, write crls/<name> again"
         )
     if fetched_crl.last_update_utc < stored.last_update_utc:
         raise Rejected("the fetched CRL is older than the stored one")
 
 
-def _scope(crl: x509.CertificateRevocationList) -> tuple[object, ...]:
-    """Return the fields that determine which certificates a CRL covers."""
-    extensions = {extension.oid: extension.value for extension in crl.extensions}
-    key_id = getattr(extensions.get(ExtensionOID.AUTHORITY_KEY_IDENTIFIER), "key_identifier", None)
-    return crl.issuer.public_bytes(), key_id, extensions.get(ExtensionOID.ISSUING_DISTRIBUTION_POINT)
+def _scope(crl: x509.CertificateRevocationList) -> object:
+    """Return the extension that limits a CRL to some of its CA's certificates, or None."""
+    return next((item.value for item in crl.extensions if item.oid == ExtensionOID.ISSUING_DISTRIBUTION_POINT), None)
 
 
-def _signed(found: x509.CertificateRevocationList, issuer: x509.Certificate) -> bool:
+def is_signed_by(found: x509.CertificateRevocationList, issuer: x509.Certificate) -> bool:
+    """Return whether a CA's key signed a CRL."""
     try:
         return found.is_signature_valid(issuer.public_key())  # type: ignore[arg-type]
     except (TypeError, UnsupportedAlgorithm):

@@ -1,0 +1,128 @@
+"""A CRL applies to the certificates of the CA that signed it, whatever its key identifier is."""
+
+import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.name import _ASN1Type
+from support.client_certificates import DAY, Authority
+from support.core_node import CoreNode
+from support.node.attention import edit_mount
+from support.stub_http_server import stub_http_server
+
+from holdfast.auth.cert import CertMethod, crls
+from holdfast.proto.errors import FailedPrecondition, Unauthenticated
+
+PRINTABLE_NAME = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Example CA", _ASN1Type.PrintableString)])
+
+
+async def node_and_root():
+    node = await CoreNode(methods=[CertMethod()]).bootstrap()
+    await node.ask("update", "sys/auth/cert", {"type": "cert"})
+    return node, Authority(now=node.runtime.now())
+
+
+def crl_of(ca, *revoked, key_id=b"reissued", name=None):
+    entries = [x509.RevokedCertificateBuilder(one.certificate.serial_number, ca.now).build() for one in revoked]
+    issuer = name or ca.held.certificate.subject
+    builder = x509.CertificateRevocationListBuilder(issuer, ca.now, ca.now + DAY, revoked_certificates=entries)
+    builder = builder.add_extension(x509.AuthorityKeyIdentifier(key_id, None, None), critical=False)
+    return builder.sign(ca.held.key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
+
+
+async def configure(node, trusted, **crl):
+    await node.ask("update", "auth/cert/certs/web", {"certificate": trusted.pem})
+    await node.ask("update", "auth/cert/crls/main", crl)
+
+
+async def log_in(node, chain):
+    """Return a token, or None if the login is rejected."""
+    try:
+        return (await node.auth("auth/cert/login", token="", certificates=chain))["client_token"]
+    except Unauthenticated:
+        return None
+
+
+async def refresh(node):
+    node.time += crls.FETCH_S
+    await node.periodic_work(CertMethod()).step()
+
+
+@pytest.mark.parametrize("sends_root", [False, True])
+@pytest.mark.parametrize(
+    ("trusted", "revoked"),
+    [("root", "leaf"), ("root", "office"), ("office", "leaf"), ("office", "office"), ("leaf", "leaf")],
+)
+async def test_revocation_applies_at_each_place_in_the_chain(trusted, revoked, sends_root):
+    node, root = await node_and_root()
+    office = Authority("Office CA", root.now, root)
+    certificates = {"root": root.held, "office": office.held, "leaf": office.issue()}
+    signer = office if revoked == "leaf" else root
+    chain = certificates["leaf"].chain[: 3 if sends_root else 2 if trusted == "root" else 1]
+    await configure(node, certificates[trusted], crl=crl_of(signer))
+    assert await log_in(node, chain)
+    await configure(node, certificates[trusted], crl=crl_of(signer, certificates[revoked]))
+    assert not await log_in(node, chain)
+
+
+async def test_revocation_applies_if_the_name_has_another_string_type():
+    node, root = await node_and_root()
+    client = root.issue()
+    await configure(node, root, crl=crl_of(root, client, name=PRINTABLE_NAME))
+    assert not await log_in(node, client.chain)
+
+
+async def test_overdue_crl_of_a_reissued_ca_fails_closed():
+    node, root = await node_and_root()
+    await configure(node, root, crl=crl_of(root), fail_open=False)
+    node.time += 2 * DAY.total_seconds()
+    assert not await log_in(node, root.issue().chain)
+
+
+@pytest.mark.parametrize("disable_binding", [False, True])
+async def test_only_the_signing_ca_ends_logins_and_renewals(disable_binding):
+    node, root = await node_and_root()
+    client = root.issue()
+    await node.ask("update", "auth/cert/config", {"disable_binding": disable_binding})
+    await configure(node, root, crl=crl_of(Authority(now=root.now), client))
+    token = await log_in(node, client.chain)
+    await node.auth("auth/token/renew-self", token=token, certificates=client.chain)
+    await configure(node, root, crl=crl_of(root, client))
+    with pytest.raises(FailedPrecondition, match="log in again"):
+        await node.auth("auth/token/renew-self", token=token, certificates=client.chain)
+
+
+async def test_unverified_ca_from_the_client_does_not_exempt_it():
+    node, root = await node_and_root()
+    client = root.issue()
+    await configure(node, client, crl=crl_of(Authority(now=root.now), client))
+    assert not await log_in(node, client.chain)
+    await node.ask("update", "auth/cert/certs/web", {"certificate": client.pem + root.pem})
+    assert await log_in(node, client.chain)
+
+
+@pytest.mark.parametrize("name", [None, PRINTABLE_NAME], ids=["same name", "other string type"])
+async def test_refresh_follows_a_reissued_ca(name):
+    node, root = await node_and_root()
+    client = root.issue()
+    served = [crl_of(root, key_id=b"first")]
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, root, url=url)
+        served.append(crl_of(root, client, name=name))
+        await refresh(node)
+    assert not await log_in(node, client.chain)
+    async with edit_mount(node, "auth/cert/") as view:
+        assert (await crls.LISTS.load(view, "main")).key_id == b"first", "earlier releases match by it"
+
+
+@pytest.mark.parametrize("is_in_role", [False, True])
+async def test_refresh_keeps_the_crl_if_another_key_signed_the_new_one(is_in_role):
+    node, root = await node_and_root()
+    office = Authority("Office CA", root.now, root)
+    client = office.issue()
+    served = [office.revoke(client)]
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, office if is_in_role else root, url=url)
+        served.append(crl_of(Authority("Office CA", root.now)))
+        await refresh(node)
+    assert not await log_in(node, client.chain)
