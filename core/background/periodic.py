@@ -28,7 +28,7 @@ from holdfast.core.background.item_failures import WHOLE_STEP, ItemFailures, Ste
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.sorted_folders import SortedFolders
 from holdfast.core.background.work_set import WorkSet
-from holdfast.core.background.worker_pool import Memo, WorkerPool
+from holdfast.core.background.worker_pool import Jobs, WorkerPool
 from holdfast.core.imports.state import is_activated
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
@@ -318,11 +318,13 @@ class PeriodicWork:
             timeout.reschedule(asyncio.get_running_loop().time() + seconds + PERIODIC_CALL_S)
             return calling_for(mount.uuid, Tenant(scope.path, mount_path), seconds)
 
+        jobs = Jobs(self._workers, Tenant(scope.path, mount_path))
         context = PeriodicContext(
             now=self._runtime.now(),
             random_bytes=self._runtime.random_bytes,
             options=mount.options,
-            compute=Memo(self._workers, Tenant(scope.path, mount_path)),
+            compute=jobs,
+            generate=jobs,
             make_password=partial(generate_password, txn, scope, self._runtime.random_bytes),
             audit=lambda effect, captures: effects.append((effect.name, mount_path + effect.path(captures))),
             vault_mode=await is_vault_mode(txn),

@@ -9,9 +9,12 @@ import os
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, cast
+
+import msgspec
 
 from holdfast.core.plugin.context import run_without_thread
+from holdfast.core.plugin.generation import Generations
 from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.core.shares.share import FairShare
 
@@ -99,31 +102,37 @@ class Runner(Protocol):
         ...
 
 
-class Memo:
-    """Memoizes one request's expensive calls, so that re-evaluating the request does not repeat them."""
+class Jobs:
+    """Runs the expensive calls of one request or periodic step."""
 
-    __slots__ = ("_has_run", "_results", "_tenant", "_until", "_workers")
+    __slots__ = ("_has_run", "_tenant", "_until", "_workers")
 
     def __init__(self, workers: Runner, tenant: Tenant = NODE, until: float | None = None) -> None:
         self._tenant = tenant
         self._until = until
         self._has_run = False
         self._workers = workers
-        self._results: dict[tuple[Any, ...], Any] = {}
 
     async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
-        """Run `function(*args)` in the pool, or return its memoized result. Implements `Compute`."""
-        key = (function, *args)
-        if key not in self._results:
-            if function is run_without_thread:
-                self._results[key] = function(*args)
-            else:
-                self._results[key] = await self._workers.run(
-                    function, *args, tenant=self._tenant, until=self._until, continues=self._has_run
-                )
-                self._has_run = True
-        result: T = self._results[key]
+        """Run `function(*args)` in the pool."""
+        if function is run_without_thread:
+            return cast("T", function(*args))
+        result = await self._workers.run(
+            function, *args, tenant=self._tenant, until=self._until, continues=self._has_run
+        )
+        self._has_run = True
         return result
 
-    def __repr__(self) -> str:
-        return f"<Memo of {len(self._results)}>"
+
+class Memo(Generations):
+    """Keeps the results of one request's expensive calls, so that re-evaluating the request does not repeat them."""
+
+    computed: dict[tuple[Any, ...], Any] = msgspec.field(default_factory=dict)
+
+    async def compute(self, path: str, function: Callable[..., T], /, *args: Any) -> T:
+        """Implement `Compute` for the handler of a path. Subrequests for other objects have their own results."""
+        key = (path, function, *args)
+        if key not in self.computed:
+            self.computed[key] = await self.run(function, *args)
+        result: T = self.computed[key]
+        return result

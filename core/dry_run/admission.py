@@ -14,6 +14,7 @@ from typing import Any, NoReturn
 import msgspec
 
 from holdfast.core.access.evaluator import Evaluation, Unknowns
+from holdfast.core.background.worker_pool import Memo
 from holdfast.core.dry_run.messages import UNKNOWN, has_unknown
 from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.undeclared_parameters import declared_only
@@ -22,7 +23,6 @@ from holdfast.core.pipeline.call import Call, Target
 from holdfast.core.pipeline.contexts import Contexts
 from holdfast.core.pipeline.effect_guard import RoutedRequest
 from holdfast.core.plugin import HandlerContext, Operation
-from holdfast.core.plugin.contract import Compute
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.evaluation import operation_spec
 from holdfast.core.policy.store import StoredPolicies
@@ -85,9 +85,9 @@ class DryRunPolicy:
 class DryRunContexts(Contexts):
     """Builds handler contexts that cannot contact another server."""
 
-    def compute(self, routed: RoutedRequest) -> Compute:  # noqa: ARG002
+    def memo(self, routed: RoutedRequest) -> Memo:  # noqa: ARG002
         """Return a runner that raises CallsExternal."""
-        return _reject_call
+        return Memo(_reject_call)
 
 
 async def _reject_call(function: Callable[..., Any], /, *args: Any) -> NoReturn:  # noqa: ARG001

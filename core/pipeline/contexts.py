@@ -10,6 +10,7 @@ from functools import partial
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import (
     UNAUTHENTICATED_NICE,
+    Jobs,
     Memo,
     Runner,
     WorkerPool,
@@ -22,7 +23,7 @@ from holdfast.core.outbound.threads import RequestThreads
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.contract import Compute, Subrequest
+from holdfast.core.plugin.contract import Subrequest
 from holdfast.core.plugin.times import LONGEST_TTL_S, system_default_ttl_s
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
@@ -58,6 +59,7 @@ class Contexts:
         mount = routed.route.mount
         scope = target.namespace_path.scope
         random_bytes = self.runtime.random_bytes
+        memo = self.memo(routed)
         return HandlerContext(
             operation=request.operation,
             path=route.path,
@@ -75,7 +77,8 @@ class Contexts:
             vault_api=request.lenient,
             vault_mode=target.vault_mode,
             certificates=() if mount and mount.kind is Kind.SECRET else request.certificates,  # for auth methods
-            compute=self.compute(routed),
+            compute=partial(memo.compute, request.path),
+            generate=partial(memo.generate, target.txn),
             auth_mounts=auth_mounts,
             allows=partial(self.effects.allows, routed),
             find_list_filter=partial(self.effects.find_list_filter, routed),
@@ -92,12 +95,12 @@ class Contexts:
             moved_from=target.moved_from,
         )
 
-    def compute(self, routed: RoutedRequest) -> Compute:
-        """Return the runner of a handler's expensive calls."""
+    def memo(self, routed: RoutedRequest) -> Memo:
+        """Return the runner and the results of a request's expensive calls."""
         call = routed.target.call
         if call.memo is None:
             tenant = tenant_of(routed.target.namespace_path.scope, routed.route.mount_path, routed.token)
-            call.memo = Memo(self._runner(routed), tenant, call.deadline.at)
+            call.memo = Memo(Jobs(self._runner(routed), tenant, call.deadline.at))
         return call.memo
 
     def _runner(self, routed: RoutedRequest) -> Runner:

@@ -28,6 +28,7 @@ from holdfast.core.plugin.fields import (
     Text,
     Texts,
 )
+from holdfast.core.plugin.generation import Generate
 from holdfast.core.request import (
     Login,
     NewLease,
@@ -55,6 +56,7 @@ __all__ = [
     "Engine",
     "FeatureLevel",
     "Field",
+    "Generate",
     "Handler",
     "HandlerContext",
     "Integer",

@@ -13,6 +13,7 @@ import msgspec
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.plugin.delegation import Delegate
 from holdfast.core.plugin.effects import Check, CheckEffect, Effect, EffectRequest, RouteEffect
+from holdfast.core.plugin.generation import Generate
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
@@ -27,7 +28,8 @@ class Compute(Protocol):
     async def __call__(self, function: Callable[..., T], /, *args: Any) -> T:
         """Run a pure function in a thread and return its result. Raises Overloaded if the queue is full.
 
-        Results are memoized per request, however often the handler runs, so the arguments must be hashable.
+        Results are memoized per request, however often the handler runs, so the arguments must be hashable. Equal
+        calls share one result: use `generate` for a secret.
         """
         ...
 
@@ -35,13 +37,13 @@ class Compute(Protocol):
 def run_without_thread(function: Callable[..., T], /, *args: Any) -> T:
     """Mark a call that costs less than a switch to a thread: `await ctx.compute(run_without_thread, function, ...)`.
 
-    The call runs on the event loop. It is still memoized, so a repeated handler gets the same random result.
+    The call runs on the event loop, and a repeated handler still gets the same result. `generate` accepts it too.
     """
     return function(*args)
 
 
 async def inline(function: Callable[..., T], /, *args: Any) -> T:
-    """Implement Compute by calling the function directly, without memoization."""
+    """Implement Compute or Generate by calling the function directly, without memoization."""
     return function(*args)
 
 
@@ -254,6 +256,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     find_list_filter: Callable[[str], Awaitable[EntryFilter | None]] = _no_list_filter
     """Returns the filter that the caller's policies put on the list of a path, which is written as for `allows`. None
     if the list is complete. For handlers that reveal names after checking that the caller may list them."""
+    generate: Generate = inline
+    """Runs a function with a random result in a thread, such as key generation."""
 
     @property
     def subrequest(self) -> Subrequest:

@@ -10,6 +10,7 @@ from typing import Any, Protocol, TypeVar, TypeVarTuple
 
 from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.effects import Effect
+from holdfast.core.plugin.generation import Generate
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.request import Operation
 from holdfast.proto.errors import PermissionDenied
@@ -62,7 +63,7 @@ class PeriodicContext:
     now: the leader's clock, in UTC.
     random_bytes: a cryptographically secure source.
     options: the mount's options.
-    compute: runs expensive work in a thread.
+    compute: runs expensive work in a thread. It memoizes nothing, because a step serves several objects.
     make_password: generates a password from one of the namespace's password policies.
     audit: reports an effect on the object with these captures. The audit log records it once the step has committed.
     vault_mode: whether Vault mode is on.
@@ -70,6 +71,7 @@ class PeriodicContext:
     extend_timeout: gives the calls in a `with` block this many seconds, in addition to the step's timeout.
     wake_in: asks for the next step after this many seconds, if that is sooner than the period.
     attempt: runs the work on one object.
+    generate: runs a function with a random result in a thread, such as key generation.
     """
 
     now: datetime
@@ -83,6 +85,7 @@ class PeriodicContext:
     extend_timeout: Callable[[float], AbstractContextManager[object]] = nullcontext
     wake_in: Callable[[float], None] = lambda _seconds: None
     attempt: Attempt = run_directly
+    generate: Generate = inline
 
 
 class Periodic(Protocol):

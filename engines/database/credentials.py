@@ -47,14 +47,14 @@ async def generate(ctx: HandlerContext, config: Config, role: Role, names: usern
     """Generate a credential of a role's type. A certificate is added by `certify`, once its expiration is known."""
     options = role.key_config
     if role.credential_type == RSA_KEY:
-        key = await ctx.compute(new_key, "rsa", options["key_bits"])
+        key = await ctx.generate(new_key, "rsa", options["key_bits"])
         return Credential({RSA_KEY: key}, public_key=public_key(key))
     if role.credential_type == CERTIFICATE:
         name = usernames.generate(options["common_name_template"], names, length_max=_COMMON_NAME_CHARS_MAX)
         if not role.ca_private_key:
             raise FailedPrecondition("the role has no ca_private_key: write its credential_config again")
         key_type = options["key_type"]
-        key = await ctx.compute(new_key, key_type, options.get("key_bits", 0), key_type == "ed25519")
+        key = await ctx.generate(new_key, key_type, options.get("key_bits", 0), key_type == "ed25519")
         return Credential({"private_key": key, "private_key_type": key_type}, common_name=name)
     password = await new_password(ctx, for_role(config, role))
     return Credential({"password": password}, password=password)

@@ -228,7 +228,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
 
     async def _new(self, context: HandlerContext | PeriodicContext, system: _System) -> str:
         if system.key_bits:
-            return await context.compute(new_key, "rsa", system.key_bits)
+            return await context.generate(new_key, "rsa", system.key_bits)
         return await new_password(context, system.config)
 
     async def _set(

@@ -283,7 +283,7 @@ class Accounts(Folder[Account]):
         if needs_account:
             after = msgspec.structs.replace(after, email=resumed or email_of(account_id, after.project))
         if after.secret_type == TOKEN:
-            after = msgspec.structs.replace(after, private_key=await ctx.compute(self._new_key), private_key_id="")
+            after = msgspec.structs.replace(after, private_key=await ctx.generate(self._new_key), private_key_id="")
         intent = ctx.random_bytes(12).hex()
         deletion = self._deletion(ctx, after, key_only=key_only)
         deletion = msgspec.structs.replace(_without(deletion, before), writing_until=now + LATE_S)

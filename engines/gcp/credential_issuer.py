@@ -126,7 +126,7 @@ class CredentialIssuer:
         kind = PKCS12_FILE if ctx.data["key_type"] == PKCS12_FILE else JSON_FILE
         warnings = insecure.accept([] if algorithm == RSA_2048 else [_WEAK_KEY])
         config = await load_config(view, allows_node=ctx.vault_mode)
-        auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key, algorithm)
+        auth, private_key = config.api_context(ctx.now), await ctx.generate(self._new_key, algorithm)
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 

@@ -231,7 +231,7 @@ class GcpEngine:
     async def rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the engine's own key, and schedule the old key for deletion after the new key has propagated."""
         config, now = await load_config(view), ctx.now.timestamp()
-        auth, private_key = config.api_context(ctx.now), await ctx.compute(self._new_key)
+        auth, private_key = config.api_context(ctx.now), await ctx.generate(self._new_key)
         email = config.credentials.client_email
         intent, before = ctx.random_bytes(12).hex(), ctx.random_bytes(12).hex()
         due = schedule_deletion(

@@ -366,7 +366,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
             "the path must end in internal, exported (which returns the private key once) or existing"
         )
     key_type = data["key_type"] or keys.DEFAULT_KEY_TYPE
-    private = await ctx.compute(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"] or 0))
+    private = await ctx.generate(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"] or 0))
     return await issuers.add_key(ctx, view, private, data["key_name"]), private
 
 

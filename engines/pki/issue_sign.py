@@ -125,9 +125,9 @@ async def issue(ctx: HandlerContext, view: StorageView) -> Response:
         role, names.parse_requested_sans(data), cn, ctx.caller, repeat_cn=not data["exclude_cn_from_sans"]
     )
     if keys.is_fast(role.key_type, role.key_bits):
-        private = await ctx.compute(run_without_thread, keys.generate, role.key_type, role.key_bits)
+        private = await ctx.generate(run_without_thread, keys.generate, role.key_type, role.key_bits)
     else:
-        private = await ctx.compute(keys.generate, role.key_type, role.key_bits)
+        private = await ctx.generate(keys.generate, role.key_type, role.key_bits)
     plan = CertificateTemplate(public=keys.public_der(private), subject=names.subject(role, data, cn), names=sans)
     return await sign_and_store(ctx, view, role, plan, private)
 

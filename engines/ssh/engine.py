@@ -331,7 +331,7 @@ class SshEngine:
         elif data["generate_signing_key"] is False:
             raise InvalidArgument("private_key is missing: send one, or set generate_signing_key", field="private_key")
         else:
-            private = await ctx.compute(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
+            private = await ctx.generate(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
         authority = _new_authority(private, data["public_key"])
         save(view, "ca", authority)
         is_returned = not data["private_key"] or (ctx.like_vault and data["generate_signing_key"] is None)
@@ -396,7 +396,7 @@ class SshEngine:
     async def issue(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate a key pair and sign its public key."""
         role, key_type = await _role(ctx, view, Role), ctx.data["key_type"] or "rsa"
-        private = await ctx.compute(keys.new_key, key_type, ctx.data["key_bits"])
+        private = await ctx.generate(keys.new_key, key_type, ctx.data["key_bits"])
         signed = await _sign_public_key(ctx, view, role, keys.public_of(private))
         pem = await ctx.compute(keys.pem_of, private)
         return Response(data={**signed, "private_key": pem, "private_key_type": key_type})

@@ -30,7 +30,7 @@ from holdfast.engines.transit.key_types import (
     TYPES,
     Family,
     KeyType,
-    generate,
+    new_secret,
     private_key,
     public_key_bytes,
     public_pem,
@@ -87,7 +87,7 @@ async def wrapping_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the public wrapping key for imports, generating the key pair on first use."""
     key = await store.wrapping_key(view)
     if key is None:
-        key = await generate(_WRAPPING_TYPE, ctx.random_bytes, ctx.compute, 0)
+        key = await new_secret(_WRAPPING_TYPE, ctx.random_bytes, ctx.generate, 0)
         store.save_wrapping_key(view, key)
     return Response(data={"public_key": public_pem(_WRAPPING_TYPE, public_key_bytes(_WRAPPING_TYPE, key))})
 

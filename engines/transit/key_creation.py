@@ -8,10 +8,10 @@ from typing import Any, Protocol
 
 import msgspec
 
-from holdfast.core.plugin import Compute, FeatureLevel, StorageView
+from holdfast.core.plugin import FeatureLevel, Generate, StorageView
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.engines.transit import store
-from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, generate, public_key_bytes
+from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, new_secret, public_key_bytes
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
 from holdfast.proto.errors import InvalidArgument
 
@@ -26,7 +26,7 @@ class KeyContext(Protocol):
     @property
     def random_bytes(self) -> Callable[[int], bytes]: ...
     @property
-    def compute(self) -> Compute: ...
+    def generate(self) -> Generate: ...
 
 
 async def create_key(
@@ -93,7 +93,7 @@ async def check_restorable(view: StorageView, key: Key) -> None:
 async def generate_version(
     context: KeyContext, kind: KeyType, key_size: int, convergent: int
 ) -> tuple[Version, Material]:
-    secret = await generate(kind, context.random_bytes, context.compute, key_size)
+    secret = await new_secret(kind, context.random_bytes, context.generate, key_size)
     return imported_version(context, kind, secret, convergent)
 
 

@@ -19,11 +19,12 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import hsm, store
 from holdfast.engines.transit.effects import ROTATE
 from holdfast.engines.transit.key_creation import KeyContext, generate_version, with_separate_cbc
+from holdfast.engines.transit.key_types import Family
 from holdfast.engines.transit.keyring import CONVERGENT, Key
 from holdfast.proto.errors import FailedPrecondition, Unavailable, Unimplemented
 
 ROTATIONS = 20
-"""The maximum number of keys rotated in one periodic run."""
+"""The maximum number of keys rotated in one periodic step. An RSA key ends the step, because it can take seconds."""
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -45,8 +46,10 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
     """
     in_hsm: list[tuple[str, Key]] = []
     hsm_errors: dict[str, str] = {}
+    has_rotated_rsa = False
 
     async def handle(entry: str, name: str) -> bool:
+        nonlocal has_rotated_rsa
         key = await store.find(view, name)
         due = None if key is None else key.rotates_at
         if correct_entry(view, entry, due):
@@ -63,6 +66,7 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
             await _record_error(view, name, key, error.message)
             return False
         context.audit(ROTATE, {"name": name})
+        has_rotated_rsa = key.kind.family is Family.RSA
         return True
 
     async def rotate_in_hsm(name: str, key: Key) -> bool:
@@ -79,7 +83,7 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
     handled = 0
     async for entry, name in due_entries(view, store.DUE, context.now):
         handled += bool(await context.attempt(f"keys/{name}", handle, entry, name))
-        if handled == ROTATIONS:
+        if handled == ROTATIONS or has_rotated_rsa:
             break
     if handled:
         return True

@@ -15,7 +15,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, mlkem, rsa
 
-from holdfast.core.plugin import Compute, Text
+from holdfast.core.plugin import Generate, Text
 from holdfast.core.plugin.error_kinds import UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.proto.errors import InvalidArgument
@@ -156,7 +156,7 @@ def type_of(name: str, parameter_set: str = "") -> KeyType:
     return kind
 
 
-async def generate(kind: KeyType, random_bytes: Callable[[int], bytes], compute: Compute, key_size: int) -> bytes:
+async def new_secret(kind: KeyType, random_bytes: Callable[[int], bytes], generate: Generate, key_size: int) -> bytes:
     """Generate a private key. `key_size` is in bytes and applies only to type hmac."""
     match kind.family:
         case Family.AEAD:
@@ -170,7 +170,7 @@ async def generate(kind: KeyType, random_bytes: Callable[[int], bytes], compute:
         case Family.ECDSA:
             return _ec_key(CURVES[kind.name](), random_bytes(kind.size // 8 + 9))
         case Family.RSA:
-            return await compute(_rsa_key, kind.size)
+            return await generate(_rsa_key, kind.size)
 
 
 def _ec_key(curve: ec.EllipticCurve, seed: bytes) -> bytes:
@@ -180,7 +180,7 @@ def _ec_key(curve: ec.EllipticCurve, seed: bytes) -> bytes:
 
 
 def _rsa_key(bits: int) -> bytes:
-    """Generate an RSA key. The library accepts no random source, so the result is computed only once per request."""
+    """Generate an RSA key. The library accepts no random source."""
     return _pkcs8(rsa.generate_private_key(65537, bits))
 
 

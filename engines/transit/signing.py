@@ -135,7 +135,7 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
         if in_hsm:
             signature = await sign_by_hsm(hsm, key, version, data, form)
         elif key.kind.is_costly:
-            signature = await ctx.compute(sign, key.kind, private, data, form)
+            signature = await ctx.generate(sign, key.kind, private, data, form)
         else:
             signature = sign(key.kind, private, data, form)
         result = {"signature": f"vault:v{version}:{encode_signature(signature, form)}", "key_version": version}

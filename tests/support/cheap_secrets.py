@@ -33,9 +33,9 @@ def hash_quickly() -> None:
 
 
 @contextmanager
-def keys_made_before() -> Iterator[None]:
+def keys_made_before(different: int = DIFFERENT) -> Iterator[None]:
     """Make `rsa.generate_private_key` reuse the keys that it generated for earlier tests."""
-    numbers: dict[tuple[int, int], Iterator[int]] = defaultdict(lambda: itertools.cycle(range(DIFFERENT)))
+    numbers: dict[tuple[int, int], Iterator[int]] = defaultdict(lambda: itertools.cycle(range(different)))
     one_at_a_time = threading.Lock()
 
     def give(public_exponent: int, key_size: int, backend: Any = None) -> rsa.RSAPrivateKey:
@@ -47,4 +47,11 @@ def keys_made_before() -> Iterator[None]:
             return _made[size][number]
 
     with mock.patch.object(rsa, "generate_private_key", give):
+        yield
+
+
+@contextmanager
+def small_rsa_keys() -> Iterator[None]:
+    """Make every RSA key a new one of 1,024 bits, for a test that must notice equal keys."""
+    with mock.patch.object(rsa, "generate_private_key", side_effect=lambda *_args, **_options: _generate(65537, 1024)):
         yield

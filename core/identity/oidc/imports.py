@@ -89,8 +89,8 @@ async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
         rotation_s=data["rotation_period"],
         verification_s=data["verification_ttl"],
         allowed=data["allowed_client_ids"],
-        present=await _private_key(ctx, "signing_key", 0),
-        next=await _private_key(ctx, "next_signing_key", 1),
+        present=await _private_key(ctx, "signing_key"),
+        next=await _private_key(ctx, "next_signing_key"),
         past=tuple(map(_retired_key, data["retired_keys"])),
         rotated=data["next_rotation"] - timedelta(seconds=data["rotation_period"]),
     )
@@ -98,11 +98,11 @@ async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
-async def _private_key(ctx: HandlerContext, name: str, number: int) -> SigningKey:
-    """Return the signing key in a parameter, or a new one if it is omitted. number: see `signing.generate`."""
+async def _private_key(ctx: HandlerContext, name: str) -> SigningKey:
+    """Return the signing key in a parameter, or a new one if it is omitted."""
     jwk, algorithm = ctx.data[name], ctx.data["algorithm"]
     if jwk is None:
-        return SigningKey(id=new_id(ctx.random_bytes), private=await ctx.compute(signing.generate, algorithm, number))
+        return SigningKey(id=new_id(ctx.random_bytes), private=await ctx.generate(signing.new_private_key, algorithm))
     if "d" not in jwk or jwk.get("alg") != algorithm:
         raise InvalidArgument(f"{name} must be a private key for the named key's algorithm", field=name)
     strings = tuple(item for item in jwk.items() if isinstance(item[1], str))

@@ -303,7 +303,7 @@ _NEW_KEY: Mapping[str, Any] = {"algorithm": "RS256", "rotation_s": DAY_S, "verif
 
 
 async def _new_key(ctx: HandlerContext, **changes: Any) -> Key:
-    return await signing.create_key(ctx.compute, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **changes})
+    return await signing.create_key(ctx.generate, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **changes})
 
 
 async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
@@ -319,7 +319,7 @@ async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
         key = msgspec.structs.replace(before, **changes)
         if algorithm != before.algorithm:  # older nodes would publish the retired keys under the new algorithm
             (await store.view.feature_level()).require(FeatureLevel.V0_3, "changing the algorithm of a key")
-            key = await signing.change_algorithm(key, algorithm, ctx.compute, ctx.random_bytes, ctx.now)
+            key = await signing.change_algorithm(key, algorithm, ctx.generate, ctx.random_bytes, ctx.now)
     store.put(f"key/{name}", key)
 
 
@@ -342,7 +342,7 @@ async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
     if key is None:
         raise NotFound("no such key: see identity/oidc/key")
     verification_s = ctx.data["verification_ttl"]
-    store.put(f"key/{name}", await signing.rotate(key, ctx.compute, ctx.random_bytes, ctx.now, verification_s))
+    store.put(f"key/{name}", await signing.rotate(key, ctx.generate, ctx.random_bytes, ctx.now, verification_s))
     return Response()
 
 

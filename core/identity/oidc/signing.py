@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from holdfast.core.identity.directory import new_id
 from holdfast.core.identity.oidc.records import Key, SigningKey
-from holdfast.core.plugin import Compute
+from holdfast.core.plugin import Generate
 from holdfast.core.plugin.helpers.crypto.private_keys import load
 
 _CURVES: dict[str, Any] = {"ES256": ec.SECP256R1, "ES384": ec.SECP384R1, "ES512": ec.SECP521R1}
@@ -24,11 +24,8 @@ _BAD_SIGNATURE = "unable to validate the token signature"
 ALGORITHMS = ("RS256", "RS384", "RS512", *_CURVES, "EdDSA")
 
 
-def generate(algorithm: str, number: int) -> bytes:  # noqa: ARG001  (two of one request differ in it)
-    """Generate a private key in PKCS #8 DER. An RSA key takes about 0.1 s.
-
-    number: distinguishes the keys that one request generates, because `compute` memoizes calls by their arguments.
-    """
+def new_private_key(algorithm: str) -> bytes:
+    """Generate a private key in PKCS #8 DER. An RSA key takes about 0.1 s."""
     key: Any
     if algorithm.startswith("RS"):
         key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
@@ -42,29 +39,29 @@ def generate(algorithm: str, number: int) -> bytes:  # noqa: ARG001  (two of one
     return encoded
 
 
-async def create_key(compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, **settings: Any) -> Key:
+async def create_key(generate: Generate, random_bytes: Callable[[int], bytes], now: datetime, **settings: Any) -> Key:
     """Generate a named key with these settings."""
-    private = [await compute(generate, settings["algorithm"], number) for number in (0, 1)]
+    private = [await generate(new_private_key, settings["algorithm"]) for _ in range(2)]
     present, following = (SigningKey(id=new_id(random_bytes), private=signing_key) for signing_key in private)
     return Key(**settings, present=present, next=following, rotated=now)
 
 
 async def rotate(
-    key: Key, compute: Compute, random_bytes: Callable[[int], bytes], now: datetime, verification_s: int | None = None
+    key: Key, generate: Generate, random_bytes: Callable[[int], bytes], now: datetime, verification_s: int | None = None
 ) -> Key:
     """Return the rotated key: the next key signs, and the previous one stays published for the verification TTL."""
     published_s = key.verification_s if verification_s is None else verification_s
     last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=published_s))
-    following = SigningKey(id=new_id(random_bytes), private=await compute(generate, key.algorithm, 2))
+    following = SigningKey(id=new_id(random_bytes), private=await generate(new_private_key, key.algorithm))
     return msgspec.structs.replace(key, present=key.next, next=following, past=(*valid(key, now), last), rotated=now)
 
 
 async def change_algorithm(
-    key: Key, algorithm: str, compute: Compute, random_bytes: Callable[[int], bytes], now: datetime
+    key: Key, algorithm: str, generate: Generate, random_bytes: Callable[[int], bytes], now: datetime
 ) -> Key:
     """Return the key with new key pairs for another algorithm. Tokens that were already signed stay verifiable."""
     settings = {name: getattr(key, name) for name in ("rotation_s", "verification_s", "allowed")}
-    changed = await create_key(compute, random_bytes, now, algorithm=algorithm, **settings)
+    changed = await create_key(generate, random_bytes, now, algorithm=algorithm, **settings)
     last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=key.verification_s))
     past = (msgspec.structs.replace(old, algorithm=old.algorithm or key.algorithm) for old in (*valid(key, now), last))
     return msgspec.structs.replace(changed, past=tuple(past))

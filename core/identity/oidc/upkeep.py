@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from datetime import datetime, timedelta
-from typing import Any, TypeVar
 
 from holdfast.core.identity.oidc import signing
 from holdfast.core.identity.oidc.provider import CODE_S, codes_prefix
@@ -13,12 +12,6 @@ from holdfast.core.identity.oidc.records import Code, Store, decode
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.names import all_names
 from holdfast.storage.transaction import Transaction
-
-T = TypeVar("T")
-
-
-async def _in_thread(function: Callable[..., T], /, *args: Any) -> T:
-    return await asyncio.to_thread(function, *args)
 
 
 async def tidy(
@@ -38,7 +31,7 @@ async def tidy(
     for name in await all_names(store.view, "key") if shared else ():
         key = await store.key(name)
         if key is not None and now >= key.rotated + timedelta(seconds=key.rotation_s):
-            store.put(f"key/{name}", await signing.rotate(key, _in_thread, random_bytes, now))
+            store.put(f"key/{name}", await signing.rotate(key, asyncio.to_thread, random_bytes, now))
     view, removed = txn.view(codes_prefix(scope)), 0
     for name in await view.list("", limit=10 * limit):
         record = await view.get(name)

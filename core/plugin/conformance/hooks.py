@@ -271,7 +271,10 @@ class Hooks:
         raise NotConforming(f"periodic work is not done after {PIECES_MAX} steps")
 
     def _run_step(self, engine: Any, view: MemoryView, number: int) -> bool:
-        context = PeriodicContext(now=LATER, random_bytes=Randomness(f"piece {number}"), options=self.trial.options)
+        step = f"piece {number}"
+        context = PeriodicContext(
+            now=LATER, random_bytes=Randomness(step), options=self.trial.options, generate=self.trial.generate_for(step)
+        )
         try:
             return bool(asyncio.run(engine.periodic(context, view)))
         except Exception as error:

@@ -8,7 +8,7 @@ import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 
 import msgspec
@@ -18,8 +18,10 @@ from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.plugin.conformance.memory import MemoryView
+from holdfast.core.plugin.context import inline
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.generation import Generate, Generations
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import HoldfastError
@@ -124,6 +126,12 @@ class Trial:
     outside: Callable[[], object]
     _declared: list[_Declared] = field(default_factory=list, init=False)
     """The compiled paths of the most recently used engine."""
+    _generations: dict[str, Generations] = field(default_factory=dict, init=False)
+
+    def generate_for(self, step: str) -> Generate:
+        """Return a `generate` that repeats a step's results in every run, so that runs can be compared."""
+        generations = self._generations.setdefault(step, Generations(inline))
+        return partial(generations.generate, object())
 
     @cached_property
     def plain(self) -> Run:
@@ -178,6 +186,7 @@ class Trial:
                 data=parse(sample.data, declared.fields, free_form=declared.free_form),
                 now=now,
                 random_bytes=Randomness(f"{index} {attempt}"),
+                generate=self.generate_for(f"sample {index}"),
                 options=self.options,
                 effects=declared.effects,
             )

@@ -72,7 +72,7 @@ _INFORMATIONAL = (
 
 async def new_key(ctx: HandlerContext, policy: Policy) -> bytes:
     """Generate a private key of the type and size in the policy."""
-    return await ctx.compute(keys.new_key, policy.key_type, keys.resolve_key_bits(policy.key_type, policy.key_bits))
+    return await ctx.generate(keys.new_key, policy.key_type, keys.resolve_key_bits(policy.key_type, policy.key_bits))
 
 
 async def issue_version(

@@ -64,6 +64,7 @@ async def _renew(
         random_bytes=context.random_bytes,
         options=context.options,
         compute=context.compute,
+        generate=context.generate,
     )
     current = before.current
     policy = before.policy

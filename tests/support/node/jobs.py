@@ -100,10 +100,10 @@ class LeaderJobs:
                 return
         raise AssertionError("lease expiration never ends")
 
-    async def run_periodic(self, after_s: float = 0) -> None:
+    async def run_periodic(self, after_s: float = 0, *, steps_max: int = 100) -> None:
         """Advance the clocks, then run periodic work until nothing is due."""
         self.advance(after_s)
-        for _ in range(100):
+        for _ in range(steps_max):
             if not await self._periodic.step():
                 return
         raise AssertionError("periodic work never ends")

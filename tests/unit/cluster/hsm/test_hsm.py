@@ -23,7 +23,7 @@ from holdfast.core.plugin.contract import inline
 from holdfast.core.plugin.helpers.crypto.hsm import TAKEN_S
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
-from holdfast.engines.transit.key_types import TYPES, generate, to_import_format
+from holdfast.engines.transit.key_types import TYPES, new_secret, to_import_format
 from holdfast.proto.errors import (
     Conflict,
     FailedPrecondition,
@@ -151,7 +151,7 @@ async def test_imported_keys_never_leave_hsm(softhsm: SoftHsm, make: Any) -> Non
             "aes128-gcm96": ("wrap", "A128KW", "unwrap"),
         }
         for kind, (does, algorithm, undoes) in kinds.items():
-            key = to_import_format(TYPES[kind], await generate(TYPES[kind], os.urandom, inline, 0))
+            key = to_import_format(TYPES[kind], await new_secret(TYPES[kind], os.urandom, inline, 0))
             given = {"type": kind, "private_key": base64.b64encode(key).decode()}
             stored = await node.ask("update", f"transit/versions/stored-{kind}", given)
             brought = await node.ask("update", f"transit/versions/{kind}", {**given, "hsm": True})
@@ -185,7 +185,7 @@ async def test_vault_byok_import_stores_key_in_hsm(make: Any) -> None:
         public = (await node.ask("read", "transit/wrapping_key"))["public_key"]
 
         async def wrapped() -> str:
-            aes, key = os.urandom(32), to_import_format(kind, await generate(kind, os.urandom, inline, 0))
+            aes, key = os.urandom(32), to_import_format(kind, await new_secret(kind, os.urandom, inline, 0))
             oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
             sealed = serialization.load_pem_public_key(public.encode()).encrypt(aes, oaep)  # type: ignore[union-attr]
             return base64.b64encode(sealed + keywrap.aes_key_wrap_with_padding(aes, key)).decode()

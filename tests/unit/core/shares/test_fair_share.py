@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 from structlog.testing import capture_logs
 
-from holdfast.core.background.worker_pool import Memo, WorkerPool
+from holdfast.core.background.worker_pool import Jobs, WorkerPool
 from holdfast.core.shares.queue import FairQueue, Tenant
 from holdfast.core.shares.share import FairShare
 from holdfast.proto.errors import Overloaded
@@ -142,7 +142,7 @@ async def test_second_job_of_a_request_does_not_queue_again() -> None:
     jobs: list[str] = []
 
     async def issue() -> None:
-        compute = Memo(pool, NOISY)
+        compute = Jobs(pool, NOISY)
         for job in ("generate", "sign"):
             await compute(jobs.append, job)
 
