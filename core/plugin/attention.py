@@ -7,15 +7,16 @@ The same checks feed `sys/attention` and the gauges.
 from __future__ import annotations
 
 import enum
-from collections.abc import AsyncIterator, Callable, Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Mapping
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from holdfast.core.plugin.candidate_index import CandidateIndex
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.request import Operation
+from holdfast.storage.view import View, transaction_of
 
 R = TypeVar("R")
 
@@ -57,6 +58,7 @@ class Reason(enum.StrEnum):
     SKIPPED = enum.auto()
     NEAR_LIMIT = enum.auto()
     NAME_CONFLICT = enum.auto()
+    DUPLICATE = enum.auto()
 
 
 @dataclass(frozen=True)
@@ -100,6 +102,8 @@ class AttentionContext:
     default_ttl_s: int = 0
     max_ttl_s: int = 0
     """The TTLs that apply to the mount, whether they are its own or the system's."""
+    cache: dict[Hashable, Any] = field(default_factory=dict, compare=False, repr=False)
+    """What the checks of a mount's records share, for one page of the report or one survey."""
 
     def check_expiry(self, subject: Subject, expires: datetime | None, detail: str = "") -> list[Item]:
         """Return an item if the object has expired or expires soon."""
@@ -138,6 +142,17 @@ class RecordCheck:
             return record is not None and (self.is_candidate is None or self.is_candidate(record))
         except Exception:  # noqa: BLE001  (a plugin may raise anything; inspecting the record reports the failure)
             return True
+
+
+async def read_briefly(view: StorageView, path: str) -> bytes | None:
+    """Read a record without retaining it in the transaction, for a check that compares many records."""
+    if not isinstance(view, View):
+        return await view.get(path)
+    txn = transaction_of(view)
+    mark = txn.read_mark()
+    record = await view.get(path)
+    txn.discard_reads(mark)
+    return record
 
 
 def check_records(

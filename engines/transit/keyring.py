@@ -75,6 +75,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     rotation_policy: how an Azure client expressed those two, and when it wants a notice (`rotation_periods`).
     from_vault_api: marks a key from Vault's API, so that `obeys_deletion_allowed` stays true even after all its
         versions have been given attributes.
+    duplicates_dismissed_through: the newest version that `duplicates.py` does not report. Needs feature level 6.
     """
 
     format: int = 1
@@ -99,6 +100,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     backed_up: BackupEvent | None = None
     restored: BackupEvent | None = None
     from_vault_api: bool = False
+    duplicates_dismissed_through: int = 0
 
     @property
     def kind(self) -> KeyType:
@@ -155,13 +157,15 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def with_config(self, changes: Mapping[str, Any]) -> Key:
         """Return a copy with the configuration parameters in `changes` applied. None leaves a setting unchanged."""
-        for name in ("min_decryption_version", "min_encryption_version"):
-            if (changes[name] or 0) > self.latest:
+        for name in ("min_decryption_version", "min_encryption_version", "duplicates_dismissed_through"):
+            if (changes.get(name) or 0) > self.latest:
                 raise InvalidArgument(f"{name} is greater than the latest version, {self.latest}", field=name)
         decryption, encryption = changes["min_decryption_version"], changes["min_encryption_version"]
         period_s, ttl_s = changes["auto_rotate_period"], changes["version_ttl"]
+        dismissed = changes.get("duplicates_dismissed_through")
         changed = msgspec.structs.replace(
             self,
+            duplicates_dismissed_through=self.duplicates_dismissed_through if dismissed is None else dismissed,
             min_decryption=self.min_decryption if decryption is None else max(decryption, 1),
             min_encryption=self.min_encryption if encryption is None else encryption,
             deletion_allowed=_value_or(changes["deletion_allowed"], self.deletion_allowed),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from typing import Any
 
-from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, Response, StorageView, Text
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.names import names_in
@@ -77,6 +77,10 @@ CONFIG = {
         count_max=3,
         bytes_max=256,
     ),
+    "duplicates_dismissed_through": Integer(
+        "The newest version that is a deliberate copy of another key's. sys/attention reports only later duplicates.",
+        minimum=0,
+    ),
 }
 TRIM = {"min_available_version": Integer("The oldest version to retain.", required=True)}
 READ = {"context": CONTEXT}
@@ -145,6 +149,8 @@ async def configure(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.load(view, name)
     misspelt = ctx.data[_TERRAFORM_ALIAS]
     changes = ctx.data if misspelt is None else {**ctx.data, "min_encryption_version": misspelt}
+    if changes["duplicates_dismissed_through"]:
+        (await view.feature_level()).require(FeatureLevel.V0_7, "Dismissing duplicates")
     changed = key.with_config(changes)
     await store.save(view, name, key, changed, {})
     return await _key_response(view, name, changed)
@@ -243,6 +249,8 @@ async def _describe_key(view: StorageView, name: str, key: Key, context: bytes) 
         data["version_ttl"] = key.version_ttl_s
     if key.rotation_policy:
         data["rotation_policy"] = key.rotation_policy
+    if key.duplicates_dismissed_through:
+        data["duplicates_dismissed_through"] = key.duplicates_dismissed_through
     if kind.parameter_set:
         data["parameter_set"] = kind.parameter_set
     if key.imported:

@@ -201,6 +201,14 @@ tests:
       - *quiet
       - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastObjectsNeedAttention"}', value: 1}]}
 
+  - name: two keys are equal
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_attention_items{job="h", kind="key", reason="duplicate"}', values: "0x9 2x30"}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 30m, exp_samples: [{labels: '{alertname="HoldfastDuplicateKeys"}', value: 1}]}
+
   - name: a restore is not repaired
     interval: 1m
     input_series:

@@ -312,6 +312,13 @@ groups:
         annotations:
           summary: "A secret or key nears its version limit, or two keys have one name. Run holdfast operator attention."
           runbook: docs/reference/azure-guarantees.md
+      - alert: HoldfastDuplicateKeys
+        expr: max by (job) (holdfast_attention_items{reason="duplicate"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Several transit keys have the same private key. Run holdfast operator attention."
+          runbook: docs/operations/duplicate-keys.md
       - alert: HoldfastPeriodicWorkSkipped
         expr: max by (job) (holdfast_attention_items{reason="skipped"}) > 0
         for: 15m

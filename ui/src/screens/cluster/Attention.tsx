@@ -14,6 +14,7 @@ const REASONS = {
   skipped: { tone: "danger", label: "Skipped after a failure" },
   near_limit: { tone: "warning", label: "Near its version limit" },
   name_conflict: { tone: "warning", label: "Name conflict" },
+  duplicate: { tone: "danger", label: "Duplicate key" },
   unchecked: { tone: "warning", label: "Not checked" },
 } as const;
 

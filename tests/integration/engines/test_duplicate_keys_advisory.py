@@ -1,0 +1,103 @@
+"""The procedure of docs/operations/duplicate-keys.md, on keys that release 0.6.0 has rotated."""
+
+import base64
+import os
+import re
+import sys
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import padding
+from support.command import Holdfast
+from support.page_shell import PageShell
+from support.prerequisites import ROOT
+from support.released import install
+from support.running import Running, eventually, running_cluster
+
+pytestmark = pytest.mark.slow
+
+PAGE = (ROOT / "docs/operations/duplicate-keys.md").read_text()
+ATTENTION, LIST_ROTATED, ROTATE, REWRAP, RETIRE, DISMISS = re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL)
+KEYS = ["team/transit/keys/payments", "team/transit/keys/test"]
+CARD = base64.b64encode(b"card").decode()
+
+
+def restart(running: Running, release: str | None, *, days_ahead: int) -> None:
+    (node,) = running.cluster.nodes
+    node.kill()
+    install(node, release)
+    *python, _, module = node.daemon
+    clock = f"import time; now = time.time; time.time = lambda: now() + {days_ahead} * 86400"
+    node.daemon = [*python, "-c", f"{clock}; import runpy; runpy.run_module({module!r}, run_name='__main__')"]
+    running.restart([node])
+
+
+def await_public_keys(holdfast: Holdfast, version: str) -> set[str]:
+    def read(path: str) -> dict | None:
+        return holdfast.json("read", path)["data"]["keys"].get(version)
+
+    return {eventually(lambda path=path: read(path), "the key rotates", every_s=0.5)["public_key"] for path in KEYS}
+
+
+def decrypt_offline(pem: str, ciphertext: str) -> bytes:
+    key = serialization.load_pem_private_key(pem.encode(), None)
+    oaep = padding.OAEP(padding.MGF1(hashes.SHA256()), hashes.SHA256(), None)
+    return key.decrypt(base64.b64decode(ciphertext.rpartition(":")[2]), oaep)
+
+
+def find_affected(holdfast: Holdfast) -> dict[str, list[str]]:
+    return {result["area"]: result["affected"] for result in holdfast.json("operator upgrade-check")["results"]}
+
+
+def find_duplicates(holdfast: Holdfast) -> list[str]:
+    return [item["path"] for item in holdfast.json("operator attention")["items"] if item["reason"] == "duplicate"]
+
+
+def test_procedure_finds_and_replaces_the_keys_that_0_6_0_duplicated(tmp_path: Path) -> None:
+    with running_cluster(1, lambda cluster: install(cluster.nodes[0], "0.6.0")) as running:
+        holdfast = Holdfast(running)
+        holdfast("namespace create team")
+        holdfast("secrets enable -namespace=team transit")
+        for path in KEYS:
+            holdfast(f"write {path} type=rsa-2048 auto_rotate_period=1d exportable={path.endswith('test')}")
+        holdfast("write team/transit/keys/manual type=rsa-2048 exportable=true allow_plaintext_backup=true")
+        restart(running, "0.6.0", days_ahead=1)
+        assert len(await_public_keys(holdfast, "2")) == 1
+        ciphertext = holdfast(f"write -field=ciphertext team/transit/encrypt/payments plaintext={CARD}")
+        leaked = holdfast.json("read team/transit/export/encryption-key/test")["data"]["keys"]["2"]
+        assert decrypt_offline(leaked, ciphertext) == b"card"
+        affected = find_affected(holdfast)
+        assert affected["duplicate RSA keys"] == [f"{a}: version 2, shared with {b}" for a, b in (KEYS, KEYS[::-1])]
+        assert affected["rotated RSA keys"] == [f"{path}: version 2" for path in KEYS]
+
+        restart(running, None, days_ahead=2)
+        assert len(await_public_keys(holdfast, "3")) == 2
+        variables = {
+            "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+            "HOME": str(tmp_path),
+            "HOLDFAST_ADDR": running.cluster.addresses[0],
+            "HOLDFAST_CACERT": str(running.cluster.ca_file),
+            "HOLDFAST_TOKEN": running.token,
+            "HOLDFAST_NAMESPACE": "team",
+            "MOUNT": "transit",
+            "CIPHERTEXT": ciphertext,
+        }
+        shell = PageShell(tmp_path, "", variables)
+        assert shell.run(ATTENTION).count("private key of version 2 ") == 2
+        assert shell.run(LIST_ROTATED).split() == ["payments", "test"]
+        rewrapped = shell.run(f"KEY=payments\n{ROTATE}{REWRAP}{RETIRE}echo $CIPHERTEXT").split()[-1]
+        assert holdfast(f"write -field=plaintext team/transit/decrypt/payments ciphertext={rewrapped}") == CARD
+        with pytest.raises(ValueError, match="failed"):
+            decrypt_offline(leaked, rewrapped)
+        assert find_duplicates(holdfast) == KEYS[1:]
+        shell.run(f"KEY=test\n{ROTATE}{RETIRE}")
+        assert "too old" in holdfast.run(f"write team/transit/decrypt/test ciphertext={ciphertext}").err
+
+        holdfast(
+            "write team/transit/restore/copy", "backup=" + holdfast("read -field=backup team/transit/backup/manual")
+        )
+        assert find_duplicates(holdfast) == ["team/transit/keys/copy", "team/transit/keys/manual"]
+        holdfast("operator feature-level raise")
+        shell.run(f"for KEY in manual copy; do\n{DISMISS}done")
+        assert find_duplicates(holdfast) == []
