@@ -50,4 +50,4 @@ def grpc_target(address: str, timeout_s: float) -> tuple[str, dict[str, str]]:
     found = find_reachable(host, port, verified=True, timeout_s=timeout_s)[0]
     if found == host:
         return address, {}
-    return f"[{found}]:{port}" if ":" in found else f"{found}:{port}", {"grpc.ssl_target_name_override": address}
+    return f"[{found}]:{port}" if ":" in found else f"{found}:{port}", {"grpc.ssl_target_name_override": host}

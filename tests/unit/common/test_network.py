@@ -5,10 +5,11 @@ import ssl
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from types import SimpleNamespace
 
+import grpc
 import pytest
 from support.names import NAME, NameServer, silent_address
 from support.stub_http_server import stub_http_server
@@ -126,6 +127,24 @@ def test_libraries_skip_a_dead_address(names: NameServer, port: int, monkeypatch
     with silent_address("127.0.0.2", port), closing(HTTPConnection(NAME, port, timeout=LONG_S)) as connection:
         connection.connect()
         assert grpc_target(f"{NAME}:{port}", LONG_S)[0] == f"127.0.0.1:{port}"
+
+
+def test_grpc_sends_the_server_name_without_the_port(names: NameServer) -> None:
+    names.addresses = ["127.0.0.1"]
+    received: list[str | None] = []
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.sni_callback = lambda _stream, name, _context: received.append(name)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(60)
+        target, naming = grpc_target(f"{NAME}:{listener.getsockname()[1]}", LONG_S)
+        options = [*naming.items(), ("grpc.enable_http_proxy", 0)]
+        with grpc.secure_channel(target, grpc.ssl_channel_credentials(), options) as channel:
+            call = channel.unary_unary("/service/method").future(b"")
+            while not received:  # the first connection only finds the address
+                with listener.accept()[0] as stream, suppress(OSError):
+                    context.wrap_socket(stream, server_side=True).close()
+            call.cancel()
+    assert received == [NAME]
 
 
 def test_urllib3_keeps_a_plugins_source_address_and_options(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
