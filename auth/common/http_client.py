@@ -24,6 +24,7 @@ from holdfast.proto.errors import Rejected, Unreachable
 
 __all__ = [
     "LOOPBACK",
+    "UnexpectedStatus",
     "check_http_url",
     "check_url",
     "fetch",
@@ -41,6 +42,14 @@ BYTES_MAX = 1024 * 1024
 
 _GOOGLE_THROTTLING = re.compile(rb'"reason":\s*"(rateLimitExceeded|userRateLimitExceeded|RATE_LIMIT_EXCEEDED)"')
 """Some of Google's APIs throttle with status 403."""
+
+
+class UnexpectedStatus(Exception):
+    """The cause of the Unavailable error that an HTTP status has led to."""
+
+    def __init__(self, status: int) -> None:
+        super().__init__(status)
+        self.status = status
 
 
 def is_http_url(text: str) -> bool:
@@ -180,4 +189,5 @@ def _accepted_body(who: str, response: http.Response, rejections: Container[int]
         raise Unreachable(f"{who} is throttling requests: retry later")
     if response.status in rejections:
         return response.body if told else None
-    raise status_error(response.status, f"{who} returned HTTP status {response.status}")
+    message = f"{who} returned HTTP status {response.status}"
+    raise status_error(response.status, message) from UnexpectedStatus(response.status)

@@ -12,12 +12,15 @@ import msgspec
 
 from holdfast.auth.common.alias_fields import AliasFields
 from holdfast.auth.common.http_client import check_http_url
+from holdfast.auth.common.rejections import LoginRejected
 from holdfast.auth.common.settings import Settings
-from holdfast.auth.gcp.instances import CLOUD_SCOPE, Credentials, access_token, read_credentials
+from holdfast.auth.gcp.instances import CLOUD_SCOPE, COMPUTE_SCOPE, Credentials, access_token, read_credentials
 from holdfast.common.insecure import url_risks
+from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Object, StorageView, Text
 from holdfast.core.plugin.declared import Stored, Written, parameters, response, updated
 from holdfast.core.plugin.forms import Defaulted, JsonText
+from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import KeyRotation
 from holdfast.core.plugin.helpers.credentials.root_settings import (
     NO_SCHEDULED_ROTATION,
@@ -152,6 +155,20 @@ SETTINGS = Settings(
 async def load_config(view: StorageView) -> Config:
     """Return the configuration, or the defaults if none has been written. Raises FailedPrecondition."""
     return Config() if await view.get("config") is None else await SETTINGS.load(view)
+
+
+def _token_requests(record: bytes | None) -> Mapping[str, SharedFetch[str]]:  # noqa: ARG001
+    return {scope: SharedFetch("token") for scope in (COMPUTE_SCOPE, CLOUD_SCOPE)}
+
+
+async def shared_access_token(ctx: HandlerContext, view: StorageView, config: Config, scope: str) -> str:
+    """Return the access token that the mount's requests share. Raises LoginRejected and Unavailable."""
+    if config.credentials is None and not (ctx.vault_mode and config.has_default_endpoints):
+        raise LoginRejected("a lookup needs Google's API: write credentials to config")
+    request = (await view.parsed("config", _token_requests))[scope]
+    if config.credentials is None:
+        return await request.get(ctx.now, node_identity.google_token, (scope,), int(ctx.now.timestamp()))
+    return await request.get(ctx.now, access_token, config.credentials, ctx.now, scope)
 
 
 def _keys_api(config: Config, now: datetime, until: Deadline) -> Callable[..., JsonResponse]:

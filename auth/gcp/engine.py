@@ -1,7 +1,7 @@
 """The `gcp` auth method: a service account or Compute Engine instance logs in with a signed JWT. The API is Vault's.
 
-The JWT itself identifies an instance. Google's API is contacted for keys, and for whatever else a role
-requires (`instances.py`).
+The JWT itself identifies an instance. Google's API is contacted for keys, to check that the identity still exists
+(`existence.py`), and for whatever else a role requires.
 
 config           the API endpoints, credentials and alias settings (`configuration.py`)
 google           Google's fetched JWKS
@@ -26,11 +26,10 @@ from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.gcp import instances as gcp_instances
-from holdfast.auth.gcp.configuration import ROTATION, SETTINGS, Config, load_config
+from holdfast.auth.gcp.configuration import ROTATION, SETTINGS, Config, load_config, shared_access_token
+from holdfast.auth.gcp.existence import Lookups
 from holdfast.common.insecure import Risk
-from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.fallbacks import Fallback
-from holdfast.core.outbound.shared_fetch import SharedFetch
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -49,7 +48,6 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
-from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
 from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -58,7 +56,6 @@ from holdfast.proto.errors import InvalidArgument
 
 _REJECTED = "the JWT is invalid or expired, or the role does not accept its service account or instance"
 
-_DOMAIN = ".iam.gserviceaccount.com"
 ISSUERS = ("https://accounts.google.com", "accounts.google.com")
 
 MAX_EXP_S = 15 * 60
@@ -201,8 +198,8 @@ class GcpMethod:
     async def login_of_holder(
         self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
     ) -> Login | None:
-        """Re-evaluate a login for token renewal: check its recorded claims against the current role, and the instance's
-        labels and groups unless Google is unreachable.
+        """Re-evaluate a login for token renewal: check its recorded claims against the current role, and look up the
+        instance or account unless Google is unreachable.
         """
         login, role = await _ROLES.login_now(metadata, view, _check), await _ROLES.load(view, metadata.get("role", ""))
         if login is None or role is None:
@@ -211,7 +208,7 @@ class GcpMethod:
         fallback = Fallback(f"role/{metadata['role']}", f"renewals skip the check of the instance or account{place}")
         try:
             with fallback.if_unreachable():  # an outage must not end tokens
-                await _check_instance(ctx, view, await load_config(view), role, metadata)
+                await _check_identity(ctx, view, await load_config(view), role, metadata)
         except LoginRejected:
             return None
         return login
@@ -224,7 +221,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     claims.check(claims.Role(bound_audiences=_audiences(said, name), user_claim="sub"), said, "", ctx.now)
     metadata = {"role": name, "role_id": role.role_id, **metadata}
     _check(role, metadata)
-    await _check_instance(ctx, view, config, role, metadata)
+    await _check_identity(ctx, view, config, role, metadata)
     email, others = metadata["service_account_email"], tuple[str, ...]()
     if role.type == "gce":
         alias = role.role_id if config.gce_alias == "role_id" else metadata["instance_id"]
@@ -244,21 +241,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _groups(ctx: HandlerContext, view: StorageView, config: Config, project: str) -> tuple[str, ...]:
     if not project:
         raise LoginRejected("add_group_aliases needs the project, which the JWT does not name")
-    token = await _access_token(ctx, view, config, gcp_instances.CLOUD_SCOPE)
+    token = await shared_access_token(ctx, view, config, gcp_instances.CLOUD_SCOPE)
     return tuple(await ctx.compute(gcp_instances.ancestry, config.endpoint("crm"), token, project))
-
-
-def _token_requests(record: bytes | None) -> Mapping[str, SharedFetch[str]]:  # noqa: ARG001
-    return {scope: SharedFetch("token") for scope in (gcp_instances.COMPUTE_SCOPE, gcp_instances.CLOUD_SCOPE)}
-
-
-async def _access_token(ctx: HandlerContext, view: StorageView, config: Config, scope: str) -> str:
-    if config.credentials is None and not (ctx.vault_mode and config.has_default_endpoints):
-        raise LoginRejected("the role needs Google's API: write credentials to config")
-    request = (await view.parsed("config", _token_requests))[scope]
-    if config.credentials is None:
-        return await request.get(ctx.now, node_identity.google_token, (scope,), int(ctx.now.timestamp()))
-    return await request.get(ctx.now, gcp_instances.access_token, config.credentials, ctx.now, scope)
 
 
 async def _unique_id(view: StorageView, metadata: Mapping[str, str]) -> str:
@@ -314,7 +298,7 @@ async def _verify_claims(
     return said, {
         "service_account_id": account,
         "service_account_email": account if by_address else "",
-        "project_id": _project(account),
+        "project_id": gcp_instances.project_of(account),
     }
 
 
@@ -328,13 +312,7 @@ def _of_google(claims: Mapping[str, Any]) -> Mapping[str, str]:
         names = ("instance_id", "instance_name", "project_id", "project_number", "zone")
         created = {name: str(instance[name]) for name in ("instance_creation_timestamp",) if name in instance}
         return metadata | created | {name: str(instance.get(name, "")) for name in names}
-    return metadata | {"project_id": _project(email)}
-
-
-def _project(address: str) -> str:
-    """Return the project in a service account's email address, or "" if it contains none."""
-    domain = address.partition("@")[2]
-    return domain.removesuffix(_DOMAIN) if domain.endswith(_DOMAIN) else ""
+    return metadata | {"project_id": gcp_instances.project_of(email)}
 
 
 def _audiences(claims: Mapping[str, Any], role: str) -> tuple[str, ...]:
@@ -366,28 +344,21 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
             raise LoginRejected(f"the JWT does not match bound_{field}")
 
 
-async def _check_instance(
+async def _check_identity(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, metadata: Mapping[str, str]
 ) -> None:
-    """Raise LoginRejected unless the instance has the role's labels and instance groups. Raises Unavailable.
+    """Raise LoginRejected unless the identity exists, with the role's labels and groups. Raises Unavailable.
 
     Anyone can obtain a JWT from Google, so an unbound role accepts only what the credentials can read, as in Vault.
     """
-    if role.is_unbound and role.type == "iam":
-        token = await _access_token(ctx, view, config, gcp_instances.CLOUD_SCOPE)
-        with in_lane("iam"):
-            await ctx.compute(
-                gcp_instances.check_account, config.endpoint("iam"), token, metadata["service_account_id"]
-            )
-    if role.type == "iam" or not (role.is_unbound or role.bound_labels or role.bound_instance_groups):
+    lookups = Lookups(ctx, view, config, metadata)
+    if role.type == "iam":
+        await lookups.check_account(is_required=role.is_unbound)
         return
-    token = await _access_token(ctx, view, config, gcp_instances.COMPUTE_SCOPE)
-    presented = gcp_instances.InstanceRef(
-        *(metadata.get(name, "") for name in ("project_id", "zone", "instance_name", "instance_id"))
-    )
-    wanted = role.bound_labels, role.bound_instance_groups
-    with in_lane(presented.zone):  # zones fail independently
-        await ctx.compute(gcp_instances.check, config.endpoint("compute"), token, presented, *wanted)
+    is_required = bool(role.is_unbound or role.bound_labels or role.bound_instance_groups)
+    await lookups.check_instance(role.bound_labels, role.bound_instance_groups, is_required=is_required)
+    if role.bound_service_accounts and "*" not in role.bound_service_accounts:
+        await lookups.check_account(is_required=False)
 
 
 def _check_role(role: Role) -> Sequence[str]:

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
+from http import HTTPStatus
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 import jwt
 import msgspec
 
-from holdfast.auth.common.http_client import check_url, fetch_json
+from holdfast.auth.common.http_client import UnexpectedStatus, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import Redacted
 from holdfast.proto.errors import InvalidArgument, Rejected
@@ -20,6 +21,11 @@ _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
 COMPUTE_SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 CLOUD_SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 _TOKEN_S = 3600
+_DOMAIN = ".iam.gserviceaccount.com"
+
+
+class Forbidden(Exception):
+    """Google denies a lookup to the mount's credentials."""
 
 
 class Credentials(Redacted, frozen=True, kw_only=True):
@@ -83,12 +89,12 @@ class InstanceRef(NamedTuple):
 def check(compute: str, token: str, presented: InstanceRef, labels: Sequence[str], groups: Sequence[str]) -> None:
     """Raise LoginRejected unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
 
-    compute: the base URL of the API. Raises Unavailable.
+    compute: the base URL of the API. Raises Forbidden and Unavailable.
     """
     project = f"{compute}/compute/v1/projects/{quote(presented.project, safe=':')}"
     zone, name = quote(presented.zone, safe=""), quote(presented.name, safe="")
     headers = (("Authorization", f"Bearer {token}"),)
-    description = fetch_json(_WHO, f"{project}/zones/{zone}/instances/{name}", "", "", headers, (404,))
+    description = _read(f"{project}/zones/{zone}/instances/{name}", token, "compute.instances.get")
     if str(description.get("id", "")) != presented.id:  # the name may have been reused
         raise LoginRejected("the instance does not exist in Google Cloud")
     has = {f"{key}:{value}" for key, value in (description.get("labels") or {}).items()}
@@ -110,11 +116,33 @@ def _members(place: str, group: str, instance: str, headers: Sequence[tuple[str,
     return [item.get("instance") for item in items or () if isinstance(item, dict)]
 
 
-def check_account(iam: str, token: str, account: str) -> None:
-    """Raise LoginRejected unless the token can read the service account. iam: the API's URL. Raises Unavailable."""
-    url = f"{iam}/v1/projects/-/serviceAccounts/{quote(account, safe='@')}"
-    if not fetch_json(_WHO, url, "", "", (("Authorization", f"Bearer {token}"),), (403, 404)):
-        raise LoginRejected("the credentials in config cannot read the service account")
+def project_of(address: str) -> str:
+    """Return the project in a service account's email address, or "" if it contains none."""
+    domain = address.partition("@")[2]
+    return domain.removesuffix(_DOMAIN) if domain.endswith(_DOMAIN) else ""
+
+
+def check_account(iam: str, token: str, account: str, email: str) -> None:
+    """Raise LoginRejected unless the service account exists. Raises Forbidden and Unavailable.
+
+    iam: the API's URL. email: gives the project, without which Google reports a deleted account as forbidden.
+    """
+    project = project_of(email)
+    if not project or "." in project:  # the address does not spell the ID of a domain-scoped project
+        project = "-"
+    url = f"{iam}/v1/projects/{quote(project, safe='')}/serviceAccounts/{quote(account, safe='@')}"
+    if not _read(url, token, "iam.serviceAccounts.get"):
+        raise LoginRejected("the service account does not exist in Google Cloud")
+
+
+def _read(url: str, token: str, permission: str) -> dict[str, Any]:
+    """Return a resource, or nothing if it does not exist. Raises Forbidden and Unavailable."""
+    try:
+        return fetch_json(_WHO, url, "", "", (("Authorization", f"Bearer {token}"),), (404,))
+    except Rejected as error:
+        if isinstance(error.__cause__, UnexpectedStatus) and error.__cause__.status == HTTPStatus.FORBIDDEN:
+            raise Forbidden(f"{error.message}: enable the API, and grant {permission} to the mount's account") from None
+        raise
 
 
 def ancestry(crm: str, token: str, project: str) -> tuple[str, ...]:

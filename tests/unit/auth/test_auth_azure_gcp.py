@@ -292,7 +292,7 @@ async def write_credentials(node: CoreNode, cloud: Cloud, **more: Any) -> None:
     ("role", "resource"),
     [
         ({"type": "gce"}, "/compute/v1/projects/shop/zones/europe-west3-a/instances/web-1"),
-        ({"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"}, "/v1/projects/-/serviceAccounts/1001"),
+        ({"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"}, "/v1/projects/shop/serviceAccounts/1001"),
     ],
 )
 async def test_unbound_gcp_role_accepts_only_readable_identities(
@@ -310,6 +310,7 @@ async def test_unbound_gcp_role_accepts_only_readable_identities(
 async def test_gcp_group_aliases_and_alias_metadata(cloud: Cloud) -> None:
     node = await gcp(cloud, type="gce", bound_projects="shop", add_group_aliases=True)
     await write_credentials(node, cloud, gce_metadata="zone")
+    cloud.machines["/compute/v1/projects/shop/zones/europe-west3-a/instances/web-1"] = {"id": "42"}
     cloud.machines["/v1/projects/shop:getAncestry"] = {"ancestor": [{"resourceId": {"type": "folder", "id": "7"}}]}
     accessor = (await node.ask("read", "sys/auth"))["gcp/"]["accessor"]
     for name in ("folder-7", "folder-8", "project-shop"):

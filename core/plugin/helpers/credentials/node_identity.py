@@ -38,7 +38,7 @@ def google_token(scopes: Sequence[str], now_s: int, subject: str = "") -> str:
 
     subject: the Google Workspace user for whom a service account's key acts.
     """
-    if (path := _google_credentials_file()) is None:
+    if (path := google_credentials_file()) is None:
         return _metadata_token("Google Cloud", GOOGLE_URL, {"scopes": ",".join(scopes)}, {"Metadata-Flavor": "Google"})
     try:
         credentials = json.loads(path.read_bytes())
@@ -62,7 +62,7 @@ def google_token(scopes: Sequence[str], now_s: int, subject: str = "") -> str:
 def needs_google_sdk() -> bool:
     """Return whether the node has a credentials file that only Google's SDK can use."""
     try:
-        path = _google_credentials_file()
+        path = google_credentials_file()
         return path is not None and json.loads(path.read_bytes())["type"] in _SDK_TYPES
     except (OSError, ValueError, LookupError, TypeError):
         return False
@@ -110,7 +110,8 @@ def _send_for_sdk(
     return _SdkResponse(response.status, response.headers, response.body)
 
 
-def _google_credentials_file() -> Path | None:
+def google_credentials_file() -> Path | None:
+    """Return the node's Google credentials file, if it has one."""
     if named := os.environ.get("GOOGLE_APPLICATION_CREDENTIALS"):
         return Path(named)
     folder = os.environ.get("CLOUDSDK_CONFIG") or os.path.expanduser("~/.config/gcloud")

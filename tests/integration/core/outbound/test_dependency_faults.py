@@ -207,7 +207,7 @@ def auth_files_with(pattern: str) -> set[str]:
 
 
 def test_every_fallback_has_a_case() -> None:
-    with_own_test = {"common/ldap_renewal.py", "cert/crls.py", "jwt/userinfo.py"}
+    with_own_test = {"common/ldap_renewal.py", "cert/crls.py", "gcp/existence.py", "jwt/userinfo.py"}
     assert auth_files_with(r"\bFallback\(") == {case.source for case in FALLBACK_CASES} | with_own_test
 
 
@@ -224,7 +224,9 @@ async def is_allowed(request: Awaitable[Any]) -> bool:
 
 
 async def list_fallbacks(mount: Mount) -> list[dict[str, str]]:
-    return [item for item in await attention_items(mount.node) if item["reason"] == "fallback"]
+    """Omit the lookup that a `gcp` mount without credentials skips, with or without an outage."""
+    items = [item for item in await attention_items(mount.node) if item["reason"] == "fallback"]
+    return [item for item in items if "write credentials" not in item["last_error"]]
 
 
 @each_fallback
