@@ -17,7 +17,7 @@ class SealProviderHealth:
         or "failed".
     last_check, last_success: None if there was none since the node started.
     development: the provider is for development only, because its key is in the node's own files.
-    message: why the provider is unhealthy; empty in a seal status.
+    message: why the provider is unhealthy, or differs from the node's file; empty in a seal status.
     """
 
     name: str

@@ -13,6 +13,7 @@ from holdfast.cluster.seal.key_manager import KeyManager
 from holdfast.cluster.seal.key_receiver import KeyReceiver
 from holdfast.cluster.seal.key_sender import KeySender, UnsealResult
 from holdfast.cluster.seal.providers.contract import ProviderError
+from holdfast.cluster.seal.providers.declarations import read_declarations
 from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.wraps import ProviderWraps
@@ -92,6 +93,7 @@ class Sealing:
             interval_s=settings.check_interval_s,
             runtime=runtime,
             on_unsealed=lambda name, kind: event("unsealed_by_provider", provider=name, provider_type=kind),
+            declarations=read_declarations(settings.provider_keys, settings.providers),
         )
         self.root_rotation = RootRotation(
             consensus,

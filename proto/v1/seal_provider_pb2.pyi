@@ -48,7 +48,7 @@ class SealProviderHealth(_message.Message):
     development: _builtins.bool
     """Whether the provider is for development only, because its key is in the node's own files."""
     message: _builtins.str
-    """Why the provider is unhealthy. Empty in responses to unauthenticated calls."""
+    """Why the provider is unhealthy, or differs from the node's file. Empty in responses to unauthenticated calls."""
     @_builtins.property
     def last_check(self) -> _timestamp_pb2.Timestamp:
         """The times of the last check and the last successful check. Unset if there was none since the node started."""

@@ -33,6 +33,19 @@ def check_seals(context: Context) -> Iterator[Finding]:
         yield judge_seal(node_id, response)
 
 
+def check_declared_seals(context: Context) -> Iterator[Finding]:
+    """Warn of each node whose file declares a seal provider with other parameters than the stored ones."""
+    own = {"self": context.own_status} if context.running else {}
+    for node_id, response in {**own, **context.answers}.items():
+        if response.differing_providers:
+            detail = f"the node's file differs from the stored providers: {', '.join(response.differing_providers)}"
+            remedy = (
+                "keep the old key enabled. `holdfast operator seal-provider list` shows the values, and how to move to"
+                " the new key with `seal-provider remove` and `seal-provider test`"
+            )
+            yield warned(f"seal.{node_id}.declared", detail, remedy)
+
+
 def judge_seal(node_id: str, response: NodeStatus) -> Finding:
     """Evaluate a node's seal status. A sealed node votes but serves no requests."""
     check = f"seal.{node_id}"

@@ -27,6 +27,7 @@ class NodeStatus:
     clock_ahead_s: how far the node's clock is ahead of this host's.
     uncertainty_s: the error bound of `clock_ahead_s`, half the round-trip time.
     providers: the unhealthy auto-unseal providers, with the reasons.
+    differing_providers: those that the node's file declares differently, with the names of the settings.
     replication: the response of `sys/replication/status`; empty without a leader.
     import_state: the phase of a snapshot import, or "deactivated"; otherwise empty.
     foreign_peers: the peers that the node rejects because they have another history.
@@ -42,6 +43,7 @@ class NodeStatus:
     clock_ahead_s: float = 0.0
     uncertainty_s: float = 0.0
     providers: tuple[str, ...] = ()
+    differing_providers: tuple[str, ...] = ()
     replication: Mapping[str, Any] = field(default_factory=dict)
     import_state: str = ""
     drill: bool = False
@@ -100,6 +102,7 @@ def ask(
         failed_checks=msgspec.convert(details.get("failed_checks", ()), tuple[FailedCheck, ...]),
         foreign_peers=tuple(seal.foreign_peers),
         providers=tuple(f"{p.name} ({p.health})" for p in seal.seal_providers if p.health not in _WELL),
+        differing_providers=tuple(details.get("differing_seal_providers", ())),
     )
 
 

@@ -15,6 +15,7 @@ from holdfast.server.config_file import load
 from holdfast.server.diagnose.certificates import check_certificates
 from holdfast.server.diagnose.cluster import (
     check_clocks,
+    check_declared_seals,
     check_drill,
     check_import,
     check_replication,
@@ -38,6 +39,7 @@ CHECKS: tuple[Check, ...] = (
     check_peers,
     check_running_node,
     check_seals,
+    check_declared_seals,
     check_service,
     check_settings,
     check_clocks,

@@ -159,6 +159,7 @@ def provider_health(status: ProviderStatus, *, message: bool) -> dict[str, Any]:
 
     message: whether to include the error message, which may name files and addresses and is for operators only.
     """
+    texts = status.message, status.difference.message if status.difference else ""
     return {
         "name": status.name,
         "type": status.type,
@@ -168,8 +169,13 @@ def provider_health(status: ProviderStatus, *, message: bool) -> dict[str, Any]:
         "last_success": rfc3339_of(status.succeeded_s),
         "duration_ms": round(status.duration_s * 1000),
         "development": _for_development(status.type),
-        "message": status.message if message else "",
+        "message": "; ".join(filter(None, texts)) if message else "",
     }
+
+
+def name_differences(statuses: Sequence[ProviderStatus]) -> list[str]:
+    """Name the providers and settings in which the node's file differs from the cluster, without their values."""
+    return [f"{status.name} ({', '.join(status.difference.settings)})" for status in statuses if status.difference]
 
 
 def _for_development(kind: str) -> bool:

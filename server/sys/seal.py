@@ -36,7 +36,7 @@ from holdfast.server.service.reasons import Reason, explain
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
 from holdfast.server.sys.initialization import INIT_FIELDS, WrapNewKey, initialize_cluster, wait_until_unsealed
-from holdfast.server.sys.providers import provider_health
+from holdfast.server.sys.providers import name_differences, provider_health
 from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
 
@@ -367,6 +367,12 @@ class SealPaths:
         if consensus.slow_disk:
             advice = f"This node's disk takes {consensus.sync_s * 1000:.0f} ms to sync: check its load and I/O limits."
             step = f"{step} {advice}".strip()
+        if differing_providers := name_differences(providers):
+            advice = (
+                f"This node's file differs from the stored seal providers: {', '.join(differing_providers)}. Keep the"
+                " old key enabled: `holdfast operator seal-provider list` and the log show how to move to the new one."
+            )
+            step = f"{step} {advice}".strip()
         failures = self._failed_checks()
         step = f"{step} {describe_failures(failures)}".strip()
         return {
@@ -403,6 +409,7 @@ class SealPaths:
             **({"slow_disk": True} if consensus.slow_disk else {}),
             **({"foreign_peers": list(foreign_peers)} if foreign_peers else {}),
             **({"differing_settings": differing} if (differing := self._differing_settings()) else {}),
+            **({"differing_seal_providers": differing_providers} if differing_providers else {}),
             **({"failed_checks": msgspec.to_builtins(list(failures))} if failures else {}),
         }
 

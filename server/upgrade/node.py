@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Protocol, cast
 
+from holdfast.cluster.seal.providers.declarations import read_declarations
 from holdfast.common.durations import parse_seconds
 from holdfast.core.audit import table
 from holdfast.core.plugin.audit_device import AuditDeviceType
@@ -33,6 +35,7 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
     settings: dict[str, list[str]] = {"default_ttl": [], "transit_seals": [], "public_metrics": []}
     if file.is_dir() or vault_config.is_vault_config(file, file.read_text(encoding="utf-8")):
         settings = _translated_settings(config)
+    seals = read_declarations(config.seal.provider_keys, config.seal.providers)
     return {
         "errors": [],
         "node_id": config.node_id,
@@ -40,6 +43,7 @@ def review_node(file: Path, devices: Mapping[str, Any]) -> dict[str, Any]:
         "audit": _audit_problems(config, file, devices),
         "missing_libraries": [f"{setting}: {unmet.problem}" for setting, unmet in find_missing_libraries(config)],
         "proxy_variables": ["vault_mode"] if config.vault_mode and config.outbound_proxy is None else [],
+        "declared_seals": {name: asdict(declaration) for name, declaration in seals.items()},
         **settings,
     }
 

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from typing import NamedTuple
 
 import msgspec
 
 from holdfast.cluster.seal.providers.contract import Health
+from holdfast.cluster.seal.providers.declarations import Difference, find_difference
 from holdfast.cluster.seal.providers.records import ProviderList, ProviderRecord
+from holdfast.common.seal_declaration import SealDeclaration
 
 
 class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -17,6 +20,7 @@ class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
     message: why the provider is unhealthy. It names files and addresses, so it is for operators only.
     checked_s, succeeded_s: Unix time in seconds of the last attempt and the last success since startup, or None.
     duration_s: the duration of the last attempt.
+    difference: how the node's file differs from the stored provider. It does not affect the health.
     """
 
     name: str
@@ -27,6 +31,7 @@ class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
     checked_s: float | None = None
     succeeded_s: float | None = None
     duration_s: float = 0.0
+    difference: Difference | None = None
 
 
 class _Row(NamedTuple):
@@ -38,9 +43,10 @@ class _Row(NamedTuple):
 
 
 class HealthTable:
-    """The status of every provider."""
+    """The status of every provider. declarations: those of the node's file, by name."""
 
-    def __init__(self) -> None:
+    def __init__(self, declarations: Mapping[str, SealDeclaration] | None = None) -> None:
+        self._declarations = declarations or {}
         self._statuses: dict[str, _Row] = {}
 
     @property
@@ -83,5 +89,6 @@ class HealthTable:
         seen = self._statuses.get(record.name)
         if seen is not None and seen.record == record:
             return seen
-        status = ProviderStatus(name=record.name, type=record.type, priority=record.priority)
+        difference = find_difference(self._declarations.get(record.name), record)
+        status = ProviderStatus(name=record.name, type=record.type, priority=record.priority, difference=difference)
         return _Row(record, status, began_s=-math.inf)

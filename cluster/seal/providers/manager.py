@@ -9,7 +9,7 @@ changes are logged.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
 import structlog
@@ -23,6 +23,7 @@ from holdfast.cluster.seal.providers.records import PROVIDERS_KEY, ProviderList,
 from holdfast.cluster.seal.providers.wraps import ProviderWraps
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.proto.errors import FailedPrecondition, Fatal, NotFound, Unavailable
 
 CHECKS_AT_ONCE = 2
@@ -36,6 +37,7 @@ class ProviderManager:
 
     interval_s: the time between checks, with 25% jitter.
     on_unsealed: called with the name and type of the provider that unsealed the node. Must not block.
+    declarations: the providers in the node's file, which are only compared with the stored ones.
     """
 
     def __init__(
@@ -47,6 +49,7 @@ class ProviderManager:
         interval_s: float,
         runtime: Runtime,
         on_unsealed: Callable[[str, str], None],
+        declarations: Mapping[str, SealDeclaration] | None = None,
     ) -> None:
         self._wraps = wraps
         self._seal = seal
@@ -54,7 +57,7 @@ class ProviderManager:
         self._interval_s = interval_s
         self._runtime = runtime
         self._on_unsealed = on_unsealed
-        self._table = HealthTable()
+        self._table = HealthTable(declarations)
         self._wake = asyncio.Event()
         self._tasks = Tasks()
         self._checks: list[asyncio.Task[None]] = []
@@ -141,7 +144,11 @@ class ProviderManager:
 
     async def _refresh(self) -> ProviderList:
         providers = await self._wraps.stored()
+        logged = {status.name: status.difference for status in self.statuses}
         self._table.keep(providers)
+        for status in self.statuses:
+            if status.difference is not None and status.difference != logged.get(status.name):
+                _log.warning("seal_provider_differs", provider=status.name, message=status.difference.message)
         self._wraps.keep(providers)
         return providers
 

@@ -1,0 +1,61 @@
+"""A node reports a seal key in its file that the cluster does not use, and its advice moves the cluster to that key."""
+
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+import pyrage
+import pytest
+from support.command import Holdfast, holdfastd
+from support.running import configure, configured, eventually, running_cluster
+
+from holdfast.client.upgrade.corrections.clouds import find_differing_seals
+from holdfast.client.upgrade.survey import Survey
+from holdfast.server.upgrade.node import review_node
+
+IDENTITIES = {name: pyrage.x25519.Identity.generate() for name in ("old", "new")}
+OLD = str(IDENTITIES["old"].to_public())
+NEW = str(IDENTITIES["new"].to_public())
+
+
+def seal_section(identity_file: Path, recipient: str) -> dict[str, Any]:
+    return {
+        "on_quorum_return": "auto",
+        "providers": {"dev": {"type": "age", "identity_file": str(identity_file)}},
+        "provider_keys": {"dev": {"recipient": recipient}},
+    }
+
+
+@pytest.mark.slow
+def test_changed_key_is_reported_until_the_advice_is_followed(tmp_path: Path) -> None:
+    identity_file = tmp_path / "identities"
+    identity_file.write_text("\n".join(map(str, IDENTITIES.values())))
+    identity_file.chmod(0o600)
+    with running_cluster(1, prepare=configured(seal=seal_section(identity_file, OLD))) as running:
+        holdfast = Holdfast(running)
+        (node,) = running.cluster.nodes
+        configure(node, seal=seal_section(identity_file, NEW))
+        running.kill_and_start()
+        running.cluster.wait_serving()
+
+        status = holdfast("status")
+        assert "dev (recipient)" in status
+        assert OLD not in status, "the status needs no token"
+        assert "dev (recipient)" in holdfastd("diagnose", "--config", str(node.config_file)).out
+        assert node.log_file.read_text().count("seal_provider_differs") == 1
+        review = json.dumps(review_node(node.config_file, {}))
+        with running.client() as client:
+            (finding,) = find_differing_seals(Survey(client, lambda *_: json.loads(review), str(node.config_file)))
+        assert NEW in finding
+        listing = holdfast("operator seal-provider list")
+        assert f"recipient is {NEW} in the file, but {OLD} in the cluster" in listing
+
+        remove, test = re.findall("`holdfast (.+?)`", listing)
+        holdfast(test)
+        holdfast(remove)
+        eventually(lambda: holdfast.run(test).code == 0, "the leader adds the provider again")
+        assert "dev (recipient)" not in holdfast("status")
+        identity_file.write_text(str(IDENTITIES["new"]))
+        running.kill_and_start()
+        running.cluster.wait_serving()
