@@ -13,12 +13,12 @@ import pytest
 from support import api_surface
 from support.command import run_cli
 from support.http_node import Node
-from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, extract, source_path
+from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, extract, self_initialized, source_path
 from support.released import level_2 as released_level_2
 from support.released import level_3 as released_level_3
 from support.released import level_4 as released_level_4
+from support.released import level_5 as released_level_5
 from support.released import state as released_state
-from support.released.level_4 import node_with_plugin
 from support.running import Running, eventually
 from support.surface import surface
 
@@ -138,7 +138,15 @@ def test_data_from_0_2_0_works_from_directory_and_snapshot(tmp_path: Path) -> No
         released_state.check(node, facts)
 
 
-CHECKS = {"0.3.0": released_level_2, "0.4.0": released_level_3, "0.5.0": released_level_4}
+CHECKS = {"0.3.0": released_level_2, "0.4.0": released_level_3, "0.5.0": released_level_4, "0.6.0": released_level_5}
+
+
+def node_for_archive(root: Path, data: Path | None = None) -> Node:
+    """Return a node with the plugin and the settings that the archives need."""
+    node = Node(root, data)
+    node.configure(azure={"domain": released_level_5.AZURE_DOMAIN})
+    released_level_4.add_accounts_plugin(node, root / "revoked")
+    return node
 
 
 @pytest.fixture
@@ -152,7 +160,7 @@ def archive(release: str, tmp_path: Path) -> tuple[Path, dict[str, Any]]:
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
-    with node_with_plugin(tmp_path / "upgraded", folder / "data") as node:
+    with node_for_archive(tmp_path / "upgraded", folder / "data") as node:
         assert node.read("sys/feature-level")["level"] == SUPPORTED_LEVELS[release]
         CHECKS[release].check(node, facts)
         CHECKS[release].check_primary(node)
@@ -166,7 +174,7 @@ def test_released_primary_data_works(release: str, archive, tmp_path: Path) -> N
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
-    with node_with_plugin(tmp_path / "promoted", folder / "secondary/data") as node:
+    with node_for_archive(tmp_path / "promoted", folder / "secondary/data") as node:
         released_level_2.promote(node, folder / "secondary/keys.json")
         node.token = json.loads((folder / "keys.json").read_text())["root_token"]
         for former_primary in node.read(f"{released_level_2.DR}/status")["known_secondaries"]:  # blocks a new level
@@ -182,17 +190,25 @@ def test_released_dr_secondary_works_after_promotion_at_the_newest_level(release
 @pytest.mark.parametrize("release", CHECKS)
 def test_released_snapshot_works_in_a_new_cluster(release: str, archive, tmp_path: Path) -> None:
     folder, facts = archive
-    with node_with_plugin(tmp_path / "restored") as node:
+    with node_for_archive(tmp_path / "restored") as node:
         node.restore(folder / "state.hfsnap", folder / "keys.json")
         CHECKS[release].check(node, facts)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0.4.0", "0.5.0"])
+@pytest.mark.parametrize("release", ["0.4.0", "0.5.0", "0.6.0"])
 def test_released_drill_returns_to_its_safety_copy(archive, tmp_path: Path) -> None:
     folder = archive[0] / "drill"
-    with node_with_plugin(tmp_path / "upgraded", folder / "data") as node:
+    with node_for_archive(tmp_path / "upgraded", folder / "data") as node:
         released_level_3.check_drill(node, folder / "former-keys.json")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", ["0.6.0"])
+def test_released_self_initialized_cluster_unseals_and_repairs_its_restore(archive, tmp_path: Path) -> None:
+    folder, facts = archive
+    with self_initialized.SelfInitializedNode(tmp_path / "upgraded", folder / "unattended") as node:
+        self_initialized.check(node, facts["unattended"])
 
 
 @pytest.mark.slow

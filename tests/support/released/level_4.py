@@ -33,16 +33,16 @@ VALKEY_REPLIES = {
 check_primary = released_level_3.check_primary
 
 
-def node_with_plugin(root: Path, data: Path | None = None) -> Node:
-    node = Node(root, data)
-    node.add_plugin("accounts:AccountsEngine", RELEASED / "plugins", REVOKED_ACCOUNTS=str(root / "revoked"))
-    return node
+def add_accounts_plugin(node: Node, revoked: Path) -> None:
+    """revoked: the directory in which the plugin records its revocations."""
+    node.add_plugin("accounts:AccountsEngine", RELEASED / "plugins", REVOKED_ACCOUNTS=str(revoked))
 
 
 @contextlib.contextmanager
-def recording_valkey() -> Iterator[list[list[str]]]:
+def recording_valkey(**other_replies: bytes) -> Iterator[list[list[str]]]:
     """Imitate a server without an ACL file or replicas, and yield the commands that it receives."""
     commands: list[list[str]] = []
+    replies = VALKEY_REPLIES | other_replies
 
     class Handler(socketserver.StreamRequestHandler):
         def read_word(self) -> str:
@@ -53,7 +53,7 @@ def recording_valkey() -> Iterator[list[list[str]]]:
             while header := self.rfile.readline():
                 words = [self.read_word() for _ in range(int(header[1:]))]
                 commands.append(words)
-                self.wfile.write(VALKEY_REPLIES.get(words[1] if words[0] == "ACL" else words[0], b"+OK") + b"\r\n")
+                self.wfile.write(replies.get(words[1] if words[0] == "ACL" else words[0], b"+OK") + b"\r\n")
 
     class Server(socketserver.ThreadingTCPServer):
         allow_reuse_address = True
