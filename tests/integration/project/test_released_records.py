@@ -1,0 +1,109 @@
+"""A record that is written at the last release's feature level survives that release's decoder and encoder.
+
+`tests/released/README.md` has the rules for the tables below.
+"""
+
+from typing import Any
+
+import msgspec
+import pytest
+from support.races.run import AREAS
+from support.races.world import Place
+from support.released import LAST_RELEASE, SUPPORTED_LEVELS
+from support.released.record_codec import describe, name_of
+from support.released.record_comparison import UNKNOWN_TYPE, RecordComparison
+from support.released.record_samples import Records, collect_records
+from support.released.record_types import find_record_types
+
+from holdfast.storage.feature_level import FeatureLevel
+
+pytestmark = pytest.mark.slow
+
+GATED: dict[str, str] = {
+    "engines.transit.keyring:Key.duplicates_dismissed_through": "a dismissal is rejected below level 6",
+}
+"""The new or changed fields and types that wait for the next feature level, each with what enforces that."""
+
+SEPARATE: dict[str, str] = {}
+"""The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
+
+NOT_STORED: set[str] = {
+    "cluster.seal.providers.declarations:Difference",
+    "cluster.seal.providers.health:ProviderStatus",
+}
+"""The new or changed types that are only messages, settings or values in memory."""
+
+MOVED: dict[str, str] = {}
+"""The release's name for each type that was moved or renamed."""
+
+
+def type_of(name: str) -> str:
+    """Return the type in the name of a type or of a field."""
+    module, _, attribute = name.partition(":")
+    return f"{module}:{attribute.partition('.')[0]}"
+
+
+@pytest.fixture(scope="module")
+def records() -> Records:
+    cases = [*((area, Place.LEADER) for area in AREAS), ("leases", Place.SECONDARY)]
+    return collect_records(FeatureLevel(SUPPORTED_LEVELS[LAST_RELEASE]), cases)
+
+
+def test_records_survive_a_rewrite_by_the_last_release(records: Records) -> None:
+    damage = RecordComparison(LAST_RELEASE, records, MOVED).find_damaged_records()
+    assert {name: problem for name, problem in damage.items() if name not in SEPARATE} == {}
+
+
+def test_samples_store_enough_kinds_of_record(records: Records) -> None:
+    assert len(records) >= 140
+    assert sum(len(own) for own in records.values()) >= 1200
+
+
+def test_comparison_of_types_omits_no_type_that_the_samples_store(records: Records) -> None:
+    assert records.keys() <= find_record_types()
+    stored = {type_of(field.name) for kind in records for field in describe(kind).values()}
+    assert stored & NOT_STORED == set()
+
+
+def test_each_changed_type_is_declared() -> None:
+    changes = RecordComparison(LAST_RELEASE, {kind: [] for kind in find_record_types()}, MOVED).find_changed_types()
+    stored = {name: change for name, change in changes.items() if type_of(name) not in NOT_STORED}
+    undeclared = {name: change for name, change in stored.items() if name not in GATED | SEPARATE}
+    assert undeclared == {}, "see 'Stored records' in tests/released/README.md"
+    assert GATED.keys() <= stored.keys(), "remove the entries that the last release has"
+    assert {type_of(name) for name in changes} >= NOT_STORED, "remove the entries that the last release has"
+    assert all(stored.get(name) == UNKNOWN_TYPE for name in SEPARATE), "only a new type can be separate"
+
+
+def compare_policy_record(*fields: tuple[Any, ...], **values: Any) -> tuple[list[str], list[str]]:
+    """Compare another definition of a policy's record. Return the changed and the damaged names."""
+    kind = msgspec.defstruct("Policy", [("format", int), *fields], module="changed")
+    record = msgspec.msgpack.encode(kind(**{"format": 1, **values}))
+    comparison = RecordComparison("0.6.0", {kind: [record]}, {name_of(kind): "core.policy.store:_Stored"})
+    return list(comparison.find_changed_types()), list(comparison.find_damaged_records())
+
+
+@pytest.mark.exhaustive
+def test_checks_find_each_kind_of_change() -> None:
+    text = ("text", str)
+    owner = ("owner", str, "")
+    assert compare_policy_record(text, text="a") == ([], [])
+    assert compare_policy_record(text, owner, text="a") == (["changed:Policy.owner"], [])
+    assert compare_policy_record(text, owner, text="a", owner="b")[1] == ["changed:Policy.owner"]
+    assert compare_policy_record(text, ("owner", str), text="a", owner="b")[1] == ["changed:Policy"]
+    assert compare_policy_record(("text", str, "a")) == (["changed:Policy.text"], [])
+    assert compare_policy_record(("text", int), text=1) == (["changed:Policy.text"], ["changed:Policy"])
+    assert compare_policy_record() == (["core.policy.store:_Stored.text"], ["changed:Policy"])
+    assert compare_policy_record(text, text="a", format=2) == ([], ["changed:Policy"])
+
+
+@pytest.mark.exhaustive
+def test_checks_find_that_0_5_0_drops_the_format_of_a_certificate_version() -> None:
+    """Since 0.6.0, that field is stored at level 4 too. A lease's `explicit` waits for level 5."""
+    ungated = "engines.pki.managed.model:Version.content_type"
+    gated = "core.leases.entries:LeaseEntry.explicit"
+    cases = [("pki", Place.LEADER), ("leases", Place.LEADER)]
+    for level, expected in ((FeatureLevel.V0_5, {ungated}), (FeatureLevel.V0_6, {ungated, gated})):
+        comparison = RecordComparison("0.5.0", collect_records(level, cases), {})
+        assert comparison.find_changed_types().keys() >= {ungated, gated}
+        assert comparison.find_damaged_records().keys() & {ungated, gated} == expected
