@@ -12,6 +12,7 @@ The entity alias and the lockout use the entry's canonical name, whichever of it
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
+from functools import partial
 from typing import Annotated, Any
 
 import msgspec
@@ -64,6 +65,7 @@ from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords
 from holdfast.core.plugin.forms import contained
+from holdfast.core.plugin.helpers.credentials import intents
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, DisableRotation
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
@@ -149,8 +151,17 @@ class LdapMethod:
         self.external_state = ExternalState(rotated=(bindpass,))
 
     async def _verify(self, config: Config, until: Deadline) -> None:
-        if not config.directory.next_bindpass:  # otherwise either password may be in effect
+        if config.directory.next_bindpass:
+            await self._find_working(config, until)
+        else:
             await self._threads(try_directory, config.directory, until)
+
+    async def _find_working(self, config: Config, until: Deadline) -> str:
+        async def log_in(password: str, until: Deadline) -> None:
+            await self._threads(try_directory, _with_passwords(config, bindpass=password).directory, until)
+
+        directory = config.directory
+        return await intents.find_working_password(log_in, directory.bindpass, directory.next_bindpass, until)
 
     @property
     def connection_probe(self) -> Probe:
@@ -220,11 +231,19 @@ class LdapMethod:
         """Store a new password beside the current one, and set it. Searches try both until it is confirmed.
 
         A rotation that finds an unconfirmed password sets that one again, because it may already be in effect.
+        One that a restore brought back is only tested.
         """
         config = await _SETTINGS.load(view)
         if not config.directory.has_account:
             raise FailedPrecondition("there is no password to rotate: write binddn and bindpass to config")
         (await view.feature_level()).require(FeatureLevel.V0_4, "rotating bindpass")
+        if config.directory.next_bindpass and await intents.is_restored(view, "config"):
+
+            async def store(view: StorageView, working: str) -> None:
+                if await _SETTINGS.find(view) == config:
+                    save(view, "config", _with_passwords(config, bindpass=working, next_bindpass=""))
+
+            return Response(act=intents.end_restored_rotation(partial(self._find_working, config), store))
         password = config.directory.next_bindpass or (
             await ctx.make_password(config.password_policy)
             if config.password_policy
@@ -232,6 +251,7 @@ class LdapMethod:
         )
         pending = _with_passwords(config, next_bindpass=password)
         save(view, "config", pending)
+        await intents.mark_current(view, "config")
 
         async def do(context: SideEffectContext) -> None:
             await self._threads(set_bind_password, pending.rotation_directory, context.until)
@@ -253,6 +273,8 @@ async def _adopt_passwords(
 ) -> None:
     passwords = {"bindpass": newer.directory.bindpass, "next_bindpass": newer.directory.next_bindpass}
     save(view, "config", _with_passwords(stored or newer, **passwords))
+    if newer.directory.next_bindpass:
+        intents.mark_restored(view, "config")
 
 
 def _with_passwords(config: Config, **passwords: str) -> Config:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from holdfast.storage.keys import RESTORE_ID_KEY
 from holdfast.storage.paths import local_path
 
 if TYPE_CHECKING:
@@ -34,6 +35,10 @@ class View:
     def prefix(self) -> str:
         """The path of the subtree."""
         return self._prefix
+
+    async def restore_id(self) -> bytes | None:
+        """Return the ID of the cluster's last snapshot restore, if it had one."""
+        return await self._transaction.get_in_clear(RESTORE_ID_KEY)
 
     def get(self, path: str) -> Coroutine[Any, Any, bytes | None]:
         return self._transaction.get(f"{self._prefix}/{path}")  # not awaited here, to save a coroutine

@@ -40,7 +40,7 @@ from holdfast.storage import compatibility
 from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import Keyring, split_link
-from holdfast.storage.keys import CLEAR_NAMES_END
+from holdfast.storage.keys import CLEAR_NAMES_END, RESTORE_ID_KEY
 
 BARRIER_TIMEOUT_S = 10.0
 APPLY_TIMEOUT_S = 120.0
@@ -192,7 +192,7 @@ class Restorer:
         return restoration
 
     async def _amend(self, restoration: Restoration, head: Head) -> Restoration:
-        """Return a restore that keeps what is known about external systems, or records that it cannot."""
+        """Return a restore with a new ID that keeps what is known about external systems, or records that it cannot."""
         if self._compare is None:
             return restoration
         state = self._raft.state
@@ -203,16 +203,17 @@ class Restorer:
                 barrier = None if restoration.replace_keys else self._seal.barrier
                 amendments = await self._compare(spool.path(restoration.sha256), keyring, barrier)
         records = dict(amendments.records)
+        markers = [Put(RESTORE_ID_KEY, hashlib.sha256(state.applied.digest + restoration.sha256).digest())]
         if not amendments.is_complete or state.get(UNCOMPARED_KEY) is not None:
             _log.warning("restore_not_compared")
-            marker = Put(UNCOMPARED_KEY, head.metadata.created.encode())
-            if compatibility.applies_restore_overrides(state.feature_level):
-                overrides = (*restoration.overrides, marker)
-                restoration = msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)
-            elif restoration.replace_keys:  # the unencrypted records come from the file
-                records[marker.key] = marker.value
-            else:
-                await self._raft.propose(Batch(puts=(marker,)), timeout_s=BARRIER_TIMEOUT_S)
+            markers.append(Put(UNCOMPARED_KEY, head.metadata.created.encode()))
+        if compatibility.applies_restore_overrides(state.feature_level):
+            overrides = (*restoration.overrides, *markers)
+            restoration = msgspec.structs.replace(restoration, overrides=overrides, format=FORMAT_WITH_OVERRIDES)
+        elif restoration.replace_keys:  # the unencrypted records come from the file
+            records |= {marker.key: marker.value for marker in markers}
+        else:
+            await self._raft.propose(Batch(puts=tuple(markers)), timeout_s=BARRIER_TIMEOUT_S)
         if not records:
             return restoration
         sha256 = await self._distribution.work(partial(amend, spool, restoration.sha256, records))

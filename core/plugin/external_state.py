@@ -15,12 +15,22 @@ from holdfast.core.plugin.attention import Subject
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import save
-from holdfast.core.plugin.side_effects import Deadline
+from holdfast.core.plugin.side_effects import Deadline, SideEffect
 
 R = TypeVar("R", bound=Any)
 
 Adopt = Callable[[HandlerContext, StorageView, str, R | None, R], Awaitable[None]]
 """Stores the password of a newer record. It takes the record's name, the stored record if any, and the newer one."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ServedPassword(Generic[R]):
+    """Lets the repair ensure that a password which clients read works."""
+
+    log_in: Callable[[HandlerContext, StorageView, R, Deadline], Awaitable[None]]
+    """Logs in once with a record's password. Raises LoginRejected, or another error if it cannot tell."""
+    begin_rotation: Callable[[HandlerContext, StorageView, str], Awaitable[SideEffect]]
+    """Stores a fresh pending password in the record with this name, and returns the side effect that sets it."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -47,6 +57,8 @@ class RotatedRecords(Generic[R]):
     """Logs in with a record. Raises NothingDone or a HoldfastError."""
     rotate: Callable[[HandlerContext, StorageView, str, R], Awaitable[None]] | None = None
     """Schedules an immediate rotation, if that does not need the account's current password."""
+    served: ServedPassword[R] | None = None
+    """Instead of `verify` and `rotate`: a rejected or unknown password is rotated before the repair responds."""
 
 
 @dataclass(frozen=True, kw_only=True)

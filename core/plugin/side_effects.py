@@ -40,6 +40,7 @@ __all__ = [
     "Act",
     "ActContext",
     "Deadline",
+    "LoginRejected",
     "NothingDone",
     "SideEffect",
     "SideEffectContext",
@@ -90,6 +91,10 @@ class NothingDone(Exception):
     def __init__(self, error: HoldfastError) -> None:
         super().__init__(error.reason)
         self.error = error
+
+
+class LoginRejected(NothingDone):
+    """The external system has checked the username and password, and rejected them."""
 
 
 def in_order(*steps: Callable[[], object]) -> None:

@@ -1,16 +1,12 @@
 """`sys/restore-repair`: lists what a restore left to be repaired, and repairs or dismisses these findings.
 
-A finding is deleted in the write that repairs it, so a request can be repeated or interrupted.
+A finding is deleted only once it is repaired, so a request can be repeated or interrupted.
 """
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any
-
-from msgspec.structs import replace
 
 from holdfast.cluster.snapshot.amendments import UNCOMPARED_KEY
 from holdfast.core.background.garbage_collection import remove_below
@@ -22,8 +18,6 @@ from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
-from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import (
@@ -38,12 +32,11 @@ from holdfast.core.plugin import (
     records,
 )
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.core.policy.passwords import generate_password
-from holdfast.core.restore.records import FOLDERS, LEASES, MOUNTS, PREFIX, ChangedPassword, Declarations, RetainedMount
+from holdfast.core.plugin.side_effects import NothingDone, SideEffect
+from holdfast.core.restore.passwords import PasswordRepair
+from holdfast.core.restore.records import FOLDERS, LEASES, MOUNTS, PREFIX, Declarations, RetainedMount
 from holdfast.core.restore.report import UNCOMPARED, Action, load_finding, load_lease
-from holdfast.core.shares.queue import Tenant
-from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Sealed, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, InvalidArgument, Sealed
 from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
 
 _PAGE = 200
@@ -120,7 +113,7 @@ class RepairEngine:
             warnings: list[str] = []
             for finding_id in ids:
                 if finding_id not in leases:
-                    warnings += await commit(partial(self._repair, ctx, finding_id))
+                    warnings += await self._repair(ctx, finding_id, commit)
             return [*warnings, *await self._revoke(ctx, leases, commit)] if leases else warnings
 
         return Response(follow_up=finish)
@@ -142,53 +135,40 @@ class RepairEngine:
 
         return await commit(partial(attempt, await commit(mark)))
 
-    async def _repair(self, ctx: HandlerContext, finding_id: str, txn: Transaction) -> Sequence[str]:
+    async def _repair(self, ctx: HandlerContext, finding_id: str, commit: Commit) -> Sequence[str]:
         """Repair one finding other than a lease, or return a warning."""
+        password = PasswordRepair(self._plugins, ctx, finding_id)
+        path, outcome = await commit(partial(self._begin_repair, password, finding_id))
+        if isinstance(outcome, SideEffect):
+            self._check_side_effects()
+            outcome = await password.finish(outcome, commit)
+        return (f"{path} remains: {outcome}",) if outcome else ()
+
+    async def _begin_repair(
+        self, password: PasswordRepair, finding_id: str, txn: Transaction
+    ) -> tuple[str, str | SideEffect]:
+        """Return the finding's API path, and an outcome like that of `PasswordRepair.begin`."""
         await check_activated(txn)
         finding = await load_finding(self._plugins, txn, finding_id)
         if finding is None:
             _delete(txn, finding_id)
-            return ()
+            return "", ""
+        path = finding.subject.path
         if finding.action is Action.MANUAL:
-            return (f"{finding.subject.path} remains: {finding.detail}",)
+            return path, finding.detail
         before = txn.savepoint()
         try:
-            if finding.action is Action.REMOVE:
-                await self._remove_mount(txn, finding_id)
-            else:
-                await self._repair_password(ctx, txn, finding_id)
+            if finding.action is not Action.REMOVE:
+                return path, await password.begin(txn)
+            await self._remove_mount(txn, finding_id)
         except (Sealed, Fatal):
             raise
         except (HoldfastError, NothingDone) as error:
             txn.roll_back(before)
             cause = error.error if isinstance(error, NothingDone) else error
-            return (f"{finding.subject.path} remains: {cause.message}",)
+            return path, cause.message
         _delete(txn, finding_id)
-        return ()
-
-    async def _repair_password(self, ctx: HandlerContext, txn: Transaction, finding_id: str) -> None:
-        change = await records.find(txn, f"{PREFIX}/{finding_id}", ChangedPassword)
-        assert change is not None
-        declared = self._plugins.find(change)
-        assert declared is not None
-        place = (await stored_namespaces(txn)).locate("", change.mount.path)
-        ctx = replace(ctx, make_password=partial(generate_password, txn, place.scope, ctx.random_bytes))
-        view = txn.view(change.mount.prefix)
-        stored: Any = await records.find(txn, change.path, declared.record_type)
-        newer = records.decoded(declared.record_type, change.newer)
-        if newer is not None and declared.adopt is not None:
-            await declared.adopt(ctx, view, change.name, stored, newer)
-        elif declared.rotate is not None:
-            await declared.rotate(ctx, view, change.name, stored)
-        if declared.verify is None:
-            return
-        repaired = await records.find(txn, change.path, declared.record_type)
-        try:
-            async with asyncio.timeout(_TIMEOUT_S):
-                with calling_for(change.mount.uuid, Tenant(place.scope.path, place.path), _TIMEOUT_S):
-                    await declared.verify(repaired, Deadline(_TIMEOUT_S))
-        except TimeoutError:
-            raise Unavailable("the login timed out: check that the server is responding") from None
+        return path, ""
 
     async def _remove_mount(self, txn: Transaction, finding_id: str) -> None:
         """Treat retained storage as a disabled mount's: every cluster revokes its leases, and it is then deleted."""

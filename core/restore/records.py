@@ -84,9 +84,9 @@ class ChangedPassword(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     subject: Subject
     newer: bytes | None
-    """The account's record in the replaced state; None if it was deleted, so that its last password is unknown."""
+    """The account's record in the replaced state; None if it was deleted, or if the server rejected its password."""
     restored: bytes | None = None
-    """The `fingerprint` of the snapshot's record at that path; None if the snapshot lacks the mount."""
+    """The `fingerprint` of the record that the restore or a repair left; None if the snapshot lacks the mount."""
     is_uncertain: bool = False
     """Whether `newer` is from the remaining storage of a removed mount, which an earlier restore may have rewound."""
     format: int = FORMAT

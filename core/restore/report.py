@@ -30,6 +30,7 @@ from holdfast.core.restore.records import (
     Declarations,
     MountRef,
     RetainedMount,
+    fingerprint,
 )
 from holdfast.storage.transaction import Transaction
 
@@ -146,8 +147,8 @@ async def _choose_action(plugins: Declarations, txn: Transaction, change: Change
         if await change.mount.find_path(txn) is None:
             return mount_is_missing
         detail = "it was deleted or replaced after the snapshot, so its password may be outdated"
-        if declared.rotate is not None:
-            return Action.ROTATE, detail
+        if declared.rotate is not None or declared.served is not None:
+            return Action.ROTATE, "it was deleted, replaced or reset after the snapshot, so its password is unknown"
         return (Action.VERIFY, detail) if declared.verify else (Action.MANUAL, f"{detail}: test or replace it")
     if declared.adopt is None:
         return Action.MANUAL, "it was rotated after the snapshot: restore it from the safety copy, or rotate it"
@@ -156,8 +157,11 @@ async def _choose_action(plugins: Declarations, txn: Transaction, change: Change
         if await change.mount.find_path(txn) is None:
             return mount_is_missing
         return Action.RECREATE, "it was created after the snapshot"
-    if declared.account(stored) != declared.account(records.decoded(declared.record_type, change.newer)):
+    newer = records.decoded(declared.record_type, change.newer)
+    if declared.account(stored) != declared.account(newer):
         return Action.MANUAL, f"it used another account after the snapshot: {reset}"
+    if declared.served is not None and fingerprint(declared, newer) == change.restored:
+        return Action.ADOPT, "no login has confirmed its password"
     return Action.ADOPT, "its password changed after the snapshot"
 
 

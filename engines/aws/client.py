@@ -199,6 +199,11 @@ class AwsClient:
         except (NothingDone, Unavailable):
             return ""
 
+    def has_active_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> bool:
+        """Return whether a user's access key exists and is enabled."""
+        keys = _call(_client("iam", root, until), "list_access_keys", UserName=name)["AccessKeyMetadata"]
+        return any(key["AccessKeyId"] == key_id and key["Status"] == "Active" for key in keys)
+
     def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         """Create a new access key for the user `name`, or for the calling identity if `name` is empty.
 

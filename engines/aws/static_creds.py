@@ -26,7 +26,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.helpers.credentials import static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, SideEffectContext, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole, load_root
@@ -140,6 +140,11 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
     async def _new(self, context: HandlerContext | PeriodicContext, system: RootConfig) -> str:  # noqa: ARG002
         """Return a placeholder for the pending key, since AWS generates the real one."""
         return context.random_bytes(16).hex()
+
+    async def _log_in(self, system: RootConfig, role: StaticRole, until: Deadline) -> None:
+        """A key's secret never changes, so its status tells whether it works."""
+        if not await self._threads(self._cloud.has_active_key, system, role.username, role.key[0], until):
+            raise LoginRejected(FailedPrecondition("the access key was deleted or deactivated"))
 
     async def _set(
         self, root: RootConfig, role: StaticRole, password: str, until: Deadline, *, again: datetime | None

@@ -10,6 +10,8 @@ from importlib import import_module
 from typing import Any
 from weakref import WeakValueDictionary
 
+import msgspec
+
 from holdfast.common import insecure
 from holdfast.core.outbound.caller import current_caller, in_lane
 from holdfast.core.outbound.resources import resources
@@ -22,7 +24,7 @@ from holdfast.core.plugin.needs import PSYCOPG, PYMYSQL, Library
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.binary.driver import PluginUsers
-from holdfast.engines.database.driver import Driver, Revocation, Target
+from holdfast.engines.database.driver import PASSWORD, USERNAME, Driver, Revocation, Target
 from holdfast.engines.database.records import Config
 from holdfast.engines.database.sql_users import SqlUsers
 from holdfast.engines.database.users import NewUser, UserDriver
@@ -115,6 +117,21 @@ class Connections:
         driver = await self.user_driver(config)
         async with self._unreserved_slot(config, until):
             await driver.verify(config, until)
+
+    async def log_in_as(self, config: Config, username: str, password: str, until: Deadline) -> None:
+        """Log in as another user. Raises FailedPrecondition if the outcome would not depend on the password."""
+        if config.binary is not None:
+            raise FailedPrecondition("a binary plugin has no such test")
+        module = USER_DRIVERS[config.plugin_name][0] if config.plugin_name in USER_DRIVERS else ""
+        url = config.connection_url
+        if module != "redis" and not (USERNAME in url and PASSWORD in url):
+            raise FailedPrecondition(f"connection_url lacks {USERNAME} or {PASSWORD}")
+        if module == "mongodb":
+            if config.target.tls.certificate:
+                raise FailedPrecondition("the connection logs in with a client certificate")
+            url = (await _load("mongodb_connections", "static_user_url", "mongodb"))(config.target)
+        login = {"username": username, "password": password, "next_password": ""}
+        await self.verify(msgspec.structs.replace(config, connection_url=url, **login), until)
 
     async def create(self, config: Config, user: NewUser, until: Deadline) -> str | None:
         """Wait for a connection slot, then call `UserDriver.create`."""

@@ -13,7 +13,7 @@ import socket
 import ssl
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
-from urllib.parse import unquote, unquote_plus
+from urllib.parse import quote, unquote, unquote_plus
 
 import pymongo
 from pymongo import _csot, pool_shared
@@ -32,7 +32,7 @@ from holdfast.common.memory_file import memory_file
 from holdfast.common.network.connect import open_socket, verifies_name
 from holdfast.common.network.errors import failed_step
 from holdfast.common.tls import VERIFY_FLAGS, describe_failure
-from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.mongodb_statements import ADMIN, check_database
@@ -153,6 +153,12 @@ def parse_url(target: Target) -> Url:
     return Url(bool(found["srv"]), hosts, user, password, database, options)
 
 
+def static_user_url(target: Target) -> str:
+    """Return the URL for the login of a static role's user, who is in the URL's database."""
+    separator = "&" if "?" in target.url else "?"
+    return f"{target.url}{separator}authSource={quote(parse_url(target).database or ADMIN)}"
+
+
 def _parse_options(query: str) -> dict[str, str]:
     options: dict[str, str] = {}
     for pair in filter(None, re.split("[&;]", query)):
@@ -223,7 +229,7 @@ def _log_in(url: Url, target: Target, until: Deadline, stack: contextlib.ExitSta
                 raise
         else:
             return Connection(client, url.database or ADMIN, options["authsource"])
-    raise NothingDone(FailedPrecondition("the database rejected the username, password or client certificate"))
+    raise LoginRejected(FailedPrecondition("the database rejected the username, password or client certificate"))
 
 
 def _resolve(url: Url, until: Deadline) -> tuple[list[str], dict[str, Any]]:

@@ -14,7 +14,7 @@ from holdfast.common.tls import describe_failure, tls_reason
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.sockets import open_for_caller
 from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
-from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.engines.database.tls import load_client_certificate
@@ -35,7 +35,8 @@ _IGNORED_OPTION = re.compile(
 _SESSION_VARIABLE = re.compile(r"(?!ssl|tls)[a-z]+(_[a-z0-9]+)+")
 """As in Vault, other options set session variables, such as sql_log_bin. A misspelled TLS option is rejected."""
 
-_LOGIN_ERRORS = (1044, 1045, 1698)
+_WRONG_PASSWORD = 1045
+_LOGIN_ERRORS = (1044, _WRONG_PASSWORD, 1698)
 
 _TIMEOUTS = f"wait_timeout = {SIDE_EFFECT_S:.0f}, lock_wait_timeout = {SIDE_EFFECT_S:.0f}"
 """Makes the server close the session of an unresponsive node, so that its statements cannot take effect later."""
@@ -98,16 +99,17 @@ def parse_dsn(target: Target) -> Dsn:
 def connect(target: Target, until: Deadline) -> Any:
     """Open a connection, trying each password. Raises NothingDone."""
     dsn = parse_dsn(target)
-    failure: HoldfastError = FailedPrecondition("the connection has no password: write it to config/<name>")
+    failure = NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
     with login_attempt(join_address(dsn.host, dsn.port)):
         for password in _encode_passwords(dsn, target):
             try:
                 return _log_in(dsn, target, password, max(1, int(until.remaining_s())))
             except (pymysql.Error, OSError) as error:
-                failure = _connection_error(error)
+                kind = LoginRejected if error_number(error) == _WRONG_PASSWORD else NothingDone
+                failure = kind(_connection_error(error))
                 if error_number(error) not in _LOGIN_ERRORS:
-                    raise NothingDone(failure) from None
-        raise NothingDone(failure)
+                    raise failure from None
+        raise failure
 
 
 def error_number(error: Exception) -> int:

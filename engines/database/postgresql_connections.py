@@ -26,7 +26,7 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
 from holdfast.proto.errors import (
@@ -143,16 +143,16 @@ async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
         overrides |= files
         parameters = parse_url(target, "")
         servers = prefer_working(_split_servers(parameters), _address)
-        failures: list[HoldfastError] = []
+        failures: list[NothingDone] = []
         for number, server in enumerate(servers):
             try:
                 with login_attempt(_address(server), errors.ConnectionTimeout):
                     addresses = await locate(parameters | server, until, len(servers) - number)
                     return await _log_in(target, addresses | overrides, until, len(servers) - number)
             except NothingDone as nothing:
-                failures.append(nothing.error)
+                failures.append(nothing)
     # A rejection says more than an unreachable server.
-    raise NothingDone(min(failures, key=lambda failure: isinstance(failure, Unavailable)))
+    raise min(failures, key=lambda failure: isinstance(failure.error, Unavailable))
 
 
 @contextlib.contextmanager
@@ -216,7 +216,8 @@ async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, se
             return await psycopg.AsyncConnection.connect(**parameters, autocommit=True, prepare_threshold=None)
         except errors.Error as error:
             if number == len(target.passwords) or not _may_be_login_failure(error):
-                raise NothingDone(connection_error(error)) from None
+                kind = LoginRejected if _is_wrong_password(error) else NothingDone
+                raise kind(connection_error(error)) from None
     raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
 
 
@@ -341,6 +342,11 @@ def _may_be_login_failure(error: Any) -> bool:
     connection failure other than a timeout counts.
     """
     return "connection to server" in str(error) and not isinstance(error, errors.ConnectionTimeout)
+
+
+def _is_wrong_password(error: Any) -> bool:
+    """Return whether the server certainly rejected the password, and not the node's address or the database."""
+    return "password authentication failed" in str(error)
 
 
 def connection_error(error: Any) -> HoldfastError:

@@ -21,7 +21,7 @@ from holdfast.common.tls import client_context, describe_failure, tls_reason
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.sockets import open_for_caller
 from holdfast.core.plugin.error_kinds import EXPLAINED
-from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, NothingDone, Threads
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import Revocation
 from holdfast.engines.database.driver_parameters import REDIS, parse_settings
@@ -380,7 +380,7 @@ def _connect(config: Config, until: Deadline, address: Address | None = None) ->
                 return
         finally:
             connection.disconnect()
-    raise NothingDone(FailedPrecondition("the database rejected the username or password"))
+    raise LoginRejected(FailedPrecondition("the database rejected the username or password"))
 
 
 def _log_in(connection: Any) -> bool:

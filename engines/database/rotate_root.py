@@ -15,17 +15,17 @@ class RootPassword:
 
     def __init__(self, connections: Connections) -> None:
         self._connections = connections
-        self._rotation = RootRotation(CONFIG, Config, self._set)
+        self._rotation = RootRotation(CONFIG, Config, self._set, connections.verify)
         self.run_step = self._rotation.run_step
         self.adopt = self._rotation.adopt
         self.attention = self._rotation.attention()
-        self.rotated_records = self._rotation.rotated_records(lambda config: config.username, connections.verify)
+        self.rotated_records = self._rotation.rotated_records(lambda config: config.username)
 
     async def rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the password of a connection."""
         config = await connection(view, ctx.fields["name"])
         (await self._connections.user_driver(config)).check_root_rotation(config)
-        return self._rotation.begin(ctx, view, ctx.fields["name"], config, await new_password(ctx, config))
+        return await self._rotation.begin(ctx, view, ctx.fields["name"], config, await new_password(ctx, config))
 
     async def _set(self, config: Config, password: str, until: Deadline) -> None:
         await self._connections.set_password(config, config.username, password, config.root_rotation_statements, until)

@@ -231,6 +231,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, _System]):
             return await context.generate(new_key, "rsa", system.key_bits)
         return await new_password(context, system.config)
 
+    async def _log_in(self, system: _System, role: StaticRole, until: Deadline) -> None:
+        await self._connections.log_in_as(system.config, role.username, role.password, until)
+
     async def _set(
         self,
         system: _System,

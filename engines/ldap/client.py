@@ -11,10 +11,12 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
+import msgspec
+
 from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.helpers.ldap import connected, translate_failure
-from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
+from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone, attempt_all, in_order
 from holdfast.engines.ldap.ldif import Step
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotAttempted, Unreachable
@@ -40,6 +42,18 @@ class LdapClient:
                 attempt_all(partial(_undo, connection, step, until) for step in steps)
             else:
                 in_order(*(partial(_apply, connection, step, until) for step in steps))
+
+    def log_in(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
+        """Bind as an account, with one attempt. If `dn` is empty, the account is looked up by username."""
+        if not dn:
+            try:
+                with _connected(config, until) as connection:
+                    dn = _find_dn(connection, config, username)
+            except LoginRejected as rejected:  # this says nothing about the account's password
+                raise NothingDone(rejected.error) from None
+        account = msgspec.structs.replace(config, binddn=dn, password=password, next_password="")
+        with _connected(account, until, stops_at_rejection=True):
+            pass
 
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         """Set an account's password. If `dn` is empty, the account is looked up by username."""
@@ -167,7 +181,7 @@ def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]
 
 
 @contextmanager
-def _connected(config: Config, until: Deadline) -> Iterator[Any]:
+def _connected(config: Config, until: Deadline, *, stops_at_rejection: bool = False) -> Iterator[Any]:
     """Provide a connection that is bound as binddn, trying each URL and password. Raises NothingDone."""
     try:
         from holdfast.core.plugin.helpers import ldap_library
@@ -186,6 +200,8 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
                     connection = stack.enter_context(_bound(config, url, password, until))
                 except ldap_library.LDAPInvalidCredentialsResult:
                     failure = FailedPrecondition("the directory rejected binddn and bindpass: check config")
+                    if stops_at_rejection:
+                        raise LoginRejected(failure) from None
                     continue
                 except (ldap_library.LDAPException, OSError) as error:
                     failure = type(translate_failure(error))(
@@ -195,7 +211,7 @@ def _connected(config: Config, until: Deadline) -> Iterator[Any]:
                     break
                 yield connection
                 return
-    raise NothingDone(failure)
+    raise LoginRejected(failure) if isinstance(failure, FailedPrecondition) else NothingDone(failure)
 
 
 @contextmanager

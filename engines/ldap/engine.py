@@ -130,11 +130,11 @@ class LdapEngine:
     def __init__(self, directory: LdapClient | None = None) -> None:
         self._directory = directory or LdapClient()
         self._threads = Threads()
-        self._root = RootRotation(CONFIG, Config, self._set_root)
+        self._root = RootRotation(CONFIG, Config, self._set_root, self._check_login)
         self._roles = Folder(ROLES, Role, name=_NAME, tree=True)
         self._static = StaticRoles(self._directory, self._threads, _NAME)
         self.connection_probe = Probe(parameters(Config), self._probe)
-        root = self._root.rotated_records(lambda config: config.binddn, self._check_login, CONFIG)
+        root = self._root.rotated_records(lambda config: config.binddn, CONFIG)
         self.external_state = ExternalState(
             rotated=(root, self._static.rotated_records), find_server=_find_server, lease_folders=(LENT,)
         )
@@ -266,7 +266,7 @@ class LdapEngine:
     async def rotate_root(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Rotate the password of binddn."""
         config = await load_config(view)
-        return self._root.begin(ctx, view, ROOT, config, await new_password(ctx, config))
+        return await self._root.begin(ctx, view, ROOT, config, await new_password(ctx, config))
 
     async def _set_root(self, config: Config, password: str, until: Deadline) -> None:
         await self._threads(self._directory.set_own_password, config, password, until)

@@ -128,6 +128,9 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     ) -> None:
         await self._threads(self._directory.set_password, system, role.username, role.dn, password, until)
 
+    async def _log_in(self, system: Config, role: StaticRole, until: Deadline) -> None:
+        await self._threads(self._directory.log_in, system, role.username, role.dn, role.password, until)
+
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a role. In Vault mode, deleting a missing role is an error, as in Vault."""
         if ctx.like_vault and await self.find(ctx, view) is None:

@@ -8,6 +8,7 @@ from support.replication_sim.cluster import Cluster
 from support.simulated_sites import Receiver, Site, run_sites
 
 from holdfast.core.request import Operation, Request
+from holdfast.engines.database.drivers import Connections
 from holdfast.engines.kv import KvEngine
 
 REPAIR = "sys/restore-repair"
@@ -16,7 +17,7 @@ REPAIR = "sys/restore-repair"
 def run_with_plugins(test: Callable[..., Awaitable[None]], *plugins: Callable[[], object], count: int = 1) -> None:
     async def create(nodes: Sequence[Cluster], receivers: dict[str, Receiver]) -> list[Site]:
         for node in nodes:
-            node.engines = (KvEngine, *plugins)
+            node.engines = (lambda: KvEngine(Connections()), *plugins)
             node.probes_readiness = False
         return [Site(node, await node.initialize(), receivers) for node in nodes]
 

@@ -31,9 +31,10 @@ _NOT_DISMISSIBLE = ("revoke", "remove")
 def repair(app: App, *, prefix: str, dry_run: bool, dismiss: bool, yes: bool) -> None:
     """Repair external credentials after a restore.
 
-    Revokes the credentials that were issued after the snapshot, and stores the passwords that were rotated since. It
-    lists the findings of all namespaces, and asks for confirmation; without a terminal, it needs -yes. It needs sudo on
-    sys/restore-repair and below, and is safe to repeat. The exit code is 2 if a finding remains.
+    Revokes the credentials that were issued after the snapshot, and stores the passwords that were rotated since. A
+    static role whose password no longer works is rotated. It lists the findings of all namespaces, and asks for
+    confirmation; without a terminal, it needs -yes. It needs sudo on sys/restore-repair and below, and is safe to
+    repeat. The exit code is 2 if a finding remains.
 
     \b
     Examples:

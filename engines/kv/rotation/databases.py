@@ -150,7 +150,13 @@ async def set_password(
         texts = _render_statements(kind.other, {"name": name, "first": _user(current), "new": password})
         login = _user(admin), (str(admin.get("password", "")),)
         await databases.run_as(plugin_name, _url(rotator, kind, admin), login, texts, until)
-    await databases.run_as(plugin_name, url, (name, (password,)), (), until)
+    await log_in(databases, rotator, new, until)
+
+
+async def log_in(databases: Databases, rotator: Rotator, value: Mapping[str, Any], until: Deadline) -> None:
+    """Test a value's username and password."""
+    url = _url(rotator, _DIALECTS[rotator.type], value)
+    await databases.run_as(DATABASES[rotator.type], url, (_user(value), (str(value.get("password", "")),)), (), until)
 
 
 def _user(value: Mapping[str, Any]) -> str:

@@ -19,18 +19,19 @@ import structlog
 from holdfast.common.json_codec import encode
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import Operation, StorageView
+from holdfast.core.plugin.helpers.credentials import intents
 from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, Threads
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, LoginRejected, NothingDone, Threads
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import ROTATION, with_actors
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.records import decode_secret, prune, put_metadata, read_settings, version_data_key
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
-from holdfast.engines.kv.rotation.databases import QUOTING, Databases, next_username, set_password
+from holdfast.engines.kv.rotation.databases import QUOTING, Databases, log_in, next_username, set_password
 from holdfast.engines.kv.rotation.random_password import RULES, generate_password
 from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
@@ -45,6 +46,8 @@ STEP_S = 8.0
 
 PAUSE_S, PAUSE_S_MAX = 10, 600
 """The initial and maximum backoff after a failed step, in seconds."""
+
+_TEST_STEP = STEPS.index("testSecret")
 
 _KIND = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,63}")
 
@@ -110,6 +113,7 @@ class _RotationStep:
         self._databases = services.databases
         self._build_arn = services.build_arn
         self._secret_id = secret_id
+        self._path = f"{FOLDER}/{secret_id}"
         self._rotation = rotation
         self._now = context.now.timestamp()
 
@@ -125,13 +129,41 @@ class _RotationStep:
         rotator = await find_rotator(self._view, rotation.rotator)
         if rotation.step == len(STEPS):
             return await self._confirmed()
+        if await intents.is_restored(self._view, self._path):
+            if (await self._secret()).number_of(rotation.version_id) is None:  # no value was generated yet
+                await intents.mark_current(self._view, self._path)
+                return self._at(rotation.step)
+            if rotator.type == HTTP and rotation.step <= _TEST_STEP:
+                return await self._test_restored(rotator)
         if rotator.type == HTTP:
-            with self._context.extend_timeout(rotator.timeout), in_lane(rotation.rotator):
-                await _threads(_call_http_rotator, rotator, self._event(), Deadline(rotator.timeout))
-            return self._at(rotation.step + 1)
+            return await self._call(rotator, rotation.step)
         if rotation.step == 0:
             return await self._created(rotator)
         return await self._finished(rotator)
+
+    async def _call(self, rotator: Rotator, step: int) -> Rotation:
+        with self._context.extend_timeout(rotator.timeout), in_lane(self._rotation.rotator):
+            await _threads(_call_http_rotator, rotator, self._event(step), Deadline(rotator.timeout))
+        return self._at(step + 1)
+
+    async def _test_restored(self, rotator: Rotator) -> Rotation:
+        """Let an HTTP rotator test a restored pending value, without setting it."""
+        try:
+            after = await self._call(rotator, _TEST_STEP)
+        except (HoldfastError, NothingDone) as error:
+            if isinstance(error, Fatal) or (error.error if isinstance(error, NothingDone) else error).retryable:
+                raise
+            return self._halted()
+        await intents.mark_current(self._view, self._path)  # the value is in effect, and no later step sets it
+        return after
+
+    def _halted(self) -> Rotation:
+        """Stop a restored rotation whose value is not in effect. Further tests could lock the account."""
+        problem = (
+            "a restore brought back a pending value that does not work, and may have been retired: cancel this"
+            f" rotation, remove {PENDING} from its version, and start another"
+        )
+        return msgspec.structs.replace(self._rotation, tries=self._rotation.tries + 1, problem=problem, due=0)
 
     async def _secret(self) -> Secret:
         secret = decode_secret(await self._view.get(f"meta/{self._rotation.path}"))
@@ -155,19 +187,20 @@ class _RotationStep:
         version_id = self._context.random_bytes(16).hex()
         after = msgspec.structs.replace(rotation, **start_fields(secret, version_id, self._now))
         await self._store(secret, secret.with_promise(version_id))
+        await intents.mark_current(self._view, self._path)
         return after
 
     def _at(self, step: int) -> Rotation:
         return msgspec.structs.replace(self._rotation, step=step, tries=0, problem="", due=due_immediately(self._now))
 
-    def _event(self) -> dict[str, str]:
+    def _event(self, step: int) -> dict[str, str]:
         """Return the event in the format that an AWS Lambda rotation function receives."""
         rotation = self._rotation
         name = rotation.known_as
         if self._build_arn is not None and name != rotation.path and name.startswith("arn:aws:secretsmanager:"):
             name = self._build_arn(rotation.path, self._secret_id)  # another region may have scheduled the rotation
         return {
-            "Step": STEPS[rotation.step],
+            "Step": STEPS[step],
             "SecretId": name,
             "ClientRequestToken": rotation.version_id,
         }
@@ -228,7 +261,13 @@ class _RotationStep:
                 raise FailedPrecondition("this node was installed without database support")
             new, current = await self._content(secret, number), await self._value(secret, CURRENT)
             admin = await self._admin(rotator) if rotator.admin else None
-            await set_password(self._databases, rotator, new, current, admin, Deadline(STEP_S))
+            if await intents.is_restored(self._view, self._path):
+                try:
+                    await log_in(self._databases, rotator, new, Deadline(STEP_S))
+                except LoginRejected:
+                    return self._halted()
+            else:
+                await set_password(self._databases, rotator, new, current, admin, Deadline(STEP_S))
         current_number = secret.current
         changed = secret if number == current_number else secret.with_label(CURRENT, number, current_number)
         if changed.labels().get(PENDING) == number:

@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Response, StorageView, Text
-from holdfast.core.plugin.helpers.credentials import schedule
+from holdfast.core.plugin.helpers.credentials import intents, schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
@@ -163,6 +163,7 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
             return _to_response(after, now)  # a retried request
         after = msgspec.structs.replace(after, **start_fields(secret, version_id, now))
         await store(ctx, view, secret, secret.with_promise(version_id))
+        await intents.mark_current(view, f"{FOLDER}/{secret.id}")
     elif not after.version_id:
         after = msgspec.structs.replace(after, due=after.next(now), tries=0, problem="")
         await store(ctx, view, secret, secret.with_promise(secret.promised))
@@ -296,3 +297,4 @@ def delete_rotation(view: StorageView, secret_id: str, rotation: Rotation) -> No
     if rotation.due:
         view.delete(due_at(rotation.due, FOLDER, secret_id))
     view.delete(f"{FOLDER}/{secret_id}")
+    intents.clear(view, f"{FOLDER}/{secret_id}")

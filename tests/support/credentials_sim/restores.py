@@ -183,7 +183,7 @@ async def _repeat_repair(world: World) -> AsyncIterator[str]:
         warnings = (await world.primary.retry("update", f"{REPAIR}/{verb}", {"ids": [finding["id"]]})).warnings
         world.trace.add(f"  {finding['action']} {finding['path']}: {warnings}")
         for mount in world.enabled_mounts:
-            is_lost = finding["action"] == "verify" or (finding["action"] == "rotate" and not mount.admin)
+            is_lost = finding["action"] == "verify" or (finding["action"] in ("adopt", "rotate") and not mount.admin)
             if warnings and is_lost and finding["path"].startswith(mount.route("")):
                 mount.admin = ""
                 await steps.configure(world, mount)

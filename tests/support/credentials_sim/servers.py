@@ -66,6 +66,10 @@ class Server(ABC):
         """Create a user with INITIAL_PASSWORD. If its name begins with `admin`, it may manage the others."""
 
     @abstractmethod
+    def set_password(self, name: str, password: str) -> None:
+        """Reset a password, as an administrator would."""
+
+    @abstractmethod
     def logs_in(self, name: str, password: str) -> bool:
         """Return whether the server accepts a password. Any other failure raises an error."""
 
@@ -101,6 +105,12 @@ class PostgresServer(Server):
         privilege = "SUPERUSER" if name.startswith("admin") else ""
         self._server.sql(f"""CREATE ROLE "{name}" LOGIN {privilege} PASSWORD '{INITIAL_PASSWORD}'""")
 
+    def set_password(self, name: str, password: str) -> None:
+        self._server.sql(f"""ALTER ROLE "{name}" PASSWORD '{password}'""")
+
+    def count_rejections(self, name: str) -> int:
+        return self._server.log().count(f'password authentication failed for user "{name}"')
+
     def logs_in(self, name: str, password: str) -> bool:
         try:
             self._server.connect(name, password).close()
@@ -135,6 +145,10 @@ class ValkeyServer(Server):
     def add_user(self, name: str) -> None:
         privilege = "+@all" if name.startswith("admin") else "+@read"
         self._server.admin.execute_command("ACL", "SETUSER", name, "on", f">{INITIAL_PASSWORD}", privilege)
+        self._server.admin.acl_save()
+
+    def set_password(self, name: str, password: str) -> None:
+        self._server.admin.execute_command("ACL", "SETUSER", name, "resetpass", f">{password}")
         self._server.admin.acl_save()
 
     def logs_in(self, name: str, password: str) -> bool:
@@ -175,6 +189,10 @@ class LdapServer(Server):
     def add_user(self, name: str) -> None:
         with self._bind(MANAGER, PASSWORDS["manager"]) as connection:
             connection.add(_dn(name), "inetOrgPerson", {"cn": name, "sn": name, "userPassword": INITIAL_PASSWORD})
+
+    def set_password(self, name: str, password: str) -> None:
+        with self._bind(MANAGER, PASSWORDS["manager"]) as connection:
+            connection.modify(_dn(name), {"userPassword": [(ldap3.MODIFY_REPLACE, [password])]})
 
     def logs_in(self, name: str, password: str) -> bool:
         try:

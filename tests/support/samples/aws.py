@@ -40,6 +40,9 @@ class FakeAws(AwsClient):
     def user_id(self, root: RootConfig, name: str, until: Deadline) -> str:
         return "AIDAEXAMPLE"
 
+    def has_active_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> bool:
+        return key_id in self.users[name]
+
     def change_key(self, root: RootConfig, name: str, current: str, until: Deadline) -> AccessKey:
         if name and name not in self.users:
             raise NothingDone(FailedPrecondition("there is no such user"))

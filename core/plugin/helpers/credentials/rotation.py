@@ -1,6 +1,7 @@
 """Scheduled and on-demand password rotation for external accounts.
 
 The new password is stored (`next_password`) before it is set, so the next leader can finish an interrupted rotation.
+A password that a restore brought back is never set (`intents.py`).
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from typing import Any, Generic, Protocol, Self, TypeVar
 
 import msgspec
@@ -17,7 +19,7 @@ from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason,
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
-from holdfast.core.plugin.helpers.credentials import schedule
+from holdfast.core.plugin.helpers.credentials import intents, schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, list_upcoming, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
@@ -26,6 +28,7 @@ from holdfast.core.plugin.side_effects import (
     LATE_S,
     SIDE_EFFECT_S,
     Deadline,
+    LoginRejected,
     NothingDone,
     SideEffectContext,
 )
@@ -113,13 +116,17 @@ class Rotation(Generic[R, S]):
 
         The password of a failed rotation is reused, because it may have been set.
         """
-        if before is not None and before.next_password and not before.tries:
+        path = f"{self.folder}/{name}"
+        if await intents.is_restored(view, path):
+            role = msgspec.structs.replace(role, next_password="", reapply_at=0)
+        elif before is not None and before.next_password and not before.tries:
             raise FailedPrecondition("this password is being changed: retry in a minute")
         now, system = ctx.now.timestamp(), self.adapt(ctx, await self.system(view, role))
         password = role.next_password or await self.new(ctx, system)
         intended = msgspec.structs.replace(role, next_password=password, intended=now, due=now + CONFIRMED_S)
         self._store(view, name, before, intended)
-        path, holds = f"{self.folder}/{name}", password
+        await intents.mark_current(view, path)
+        holds = password
 
         async def do(context: SideEffectContext) -> None:
             nonlocal holds
@@ -160,6 +167,7 @@ class Rotation(Generic[R, S]):
         """Delete an account's record. The external account is not changed."""
         view.delete(f"{self.folder}/{name}")
         view.delete(due_at(role.due, self.folder, name))
+        intents.clear(view, f"{self.folder}/{name}")
 
     def _store(self, view: StorageView, name: str, before: R | None, after: R) -> None:
         if before is not None:
@@ -195,20 +203,27 @@ class Rotation(Generic[R, S]):
 
         A password is always committed in an earlier step than the one that sets it.
         """
-        role, now = await find(view, f"{self.folder}/{name}", self.kind), context.now.timestamp()
+        path = f"{self.folder}/{name}"
+        now = context.now.timestamp()
+        role = await find(view, path, self.kind)
         if role is None or role.due > now:
+            return
+        is_restored = await intents.is_restored(view, path)
+        if is_restored and role.reapply_at:
+            self.schedule(view, name, role, msgspec.structs.replace(role, reapply_at=0, tries=0, problem=""), now)
             return
         reapplying = bool(role.reapply_at) and role.reapply_at <= now
         try:
             system = self.adapt(context, await self.system(view, role))
-            if not role.next_password and not reapplying:
-                if schedule.change_at(role, now) > now:  # the rotation window was missed
+            if is_restored or not (role.next_password or reapplying):
+                if not role.next_password and schedule.change_at(role, now) > now:  # the rotation window was missed
                     self.schedule(view, name, role, role, now)
                     return
                 password = await self.new(context, system)
                 immediately = now - SLOT_S
                 intended = msgspec.structs.replace(role, next_password=password, intended=now, due=immediately)
                 self._store(view, name, role, intended)
+                await intents.mark_current(view, path)
                 return
             password = role.next_password or role.password
             password = (
@@ -239,21 +254,33 @@ class RootRotation(Generic[R]):
     """Rotates an engine's root credentials to a password that is never returned.
 
     kind: the record at <folder>/<name>, with `password` and `next_password`. During a rotation either may be valid, so
-        logins try both. An interrupted rotation is repeated once no other node can still be running it.
+        logins try both. An interrupted rotation is repeated once no other node can still be running it. A restored
+        one is not: logins tell which of its passwords to keep.
     set: sets the account's password; must be idempotent.
+    verify: logs in with a record.
     """
 
     folder: str
     kind: type[R]
     set: Callable[[R, str, Deadline], Awaitable[None]]
+    verify: Callable[[R, Deadline], Awaitable[None]]
 
-    def begin(self, ctx: HandlerContext, view: StorageView, name: str, config: R, password: str) -> Response:
+    async def begin(self, ctx: HandlerContext, view: StorageView, name: str, config: R, password: str) -> Response:
         """Store the new password and return the side effect that sets it."""
+        path = f"{self.folder}/{name}"
         if config.next_password:
-            raise FailedPrecondition("this password is being changed: retry in two minutes")
-        path, due = f"{self.folder}/{name}", due_at(ctx.now.timestamp() + LATE_S, self.folder, name)
+            if not await intents.is_restored(view, path):
+                raise FailedPrecondition("this password is being changed: retry in two minutes")
+
+            async def store(view: StorageView, working: str) -> None:
+                if await find(view, path, self.kind) == config:
+                    self._end(view, path, config, working)
+
+            return Response(act=intents.end_restored_rotation(partial(self._find_working, config), store, name))
+        due = due_at(ctx.now.timestamp() + LATE_S, self.folder, name)
         save(view, path, msgspec.structs.replace(config, next_password=password))
         view.put(due, b"")
+        await intents.mark_current(view, path)
 
         async def do(context: SideEffectContext) -> None:
             await self.set(config, password, context.until)
@@ -261,7 +288,7 @@ class RootRotation(Generic[R]):
         async def ended(view: StorageView, holds: str) -> None:
             stored = await find(view, path, self.kind)
             if stored is not None and stored.next_password == password:
-                save(view, path, msgspec.structs.replace(stored, password=holds, next_password=""))
+                self._end(view, path, stored, holds)
                 view.delete(due)
 
         async def record(view: StorageView) -> None:
@@ -272,20 +299,30 @@ class RootRotation(Generic[R]):
 
         return Response(act=SideEffect(do=do, record=record, forget=discard_intent, destination=name))
 
+    def _end(self, view: StorageView, path: str, config: R, password: str) -> None:
+        save(view, path, msgspec.structs.replace(config, password=password, next_password=""))
+        intents.clear(view, path)
+
+    async def _find_working(self, config: R, until: Deadline) -> str:
+        async def log_in(password: str, until: Deadline) -> None:
+            await self.verify(msgspec.structs.replace(config, password=password, next_password=""), until)
+
+        return await intents.find_working_password(log_in, config.password, config.next_password, until)
+
     def adopt(self, view: StorageView, name: str, config: R, now: float) -> None:
         """Store root credentials from another system, and schedule the completion of their pending rotation."""
         save(view, f"{self.folder}/{name}", config)
         if config.next_password:
             view.put(due_at(now, self.folder, name), b"")
 
-    def rotated_records(
-        self, account: Callable[[R], str], verify: Callable[[R, Deadline], Awaitable[None]], api_path: str = ""
-    ) -> RotatedRecords[R]:
+    def rotated_records(self, account: Callable[[R], str], api_path: str = "") -> RotatedRecords[R]:
         """Describe the root credentials for a restore. api_path: as for `attention`."""
         fields = "password", "next_password"
 
         async def adopt(ctx: HandlerContext, view: StorageView, name: str, stored: R | None, newer: R) -> None:
-            self.adopt(view, name, with_fields(stored, newer, *fields), ctx.now.timestamp())
+            self.adopt(view, name, with_fields(stored, newer, *fields), ctx.now.timestamp() + LATE_S)
+            if newer.next_password:
+                intents.mark_restored(view, f"{self.folder}/{name}")
 
         return RotatedRecords(
             path=f"{self.folder}/",
@@ -296,7 +333,7 @@ class RootRotation(Generic[R]):
             account=account,
             login_fields=fields,
             adopt=adopt,
-            verify=verify,
+            verify=self.verify,
         )
 
     def _subject(self, name: str, api_path: str) -> Subject:
@@ -323,6 +360,16 @@ class RootRotation(Generic[R]):
         config = await find(view, path, self.kind)
         if config is None or not config.next_password:
             return
-        step = self.set(config, config.next_password, Deadline(SIDE_EFFECT_S / 2))
-        if await succeeds(step, context, view, self.folder, name, failure="root_rotation_failed"):
-            save(view, path, msgspec.structs.replace(config, password=config.next_password, next_password=""))
+        until = Deadline(SIDE_EFFECT_S / 2)
+
+        async def finish() -> None:
+            if not await intents.is_restored(view, path):
+                await self.set(config, config.next_password, until)
+                self._end(view, path, config, config.next_password)
+                return
+            try:
+                self._end(view, path, config, await self._find_working(config, until))
+            except LoginRejected as rejected:  # retries would lock the account
+                log.warning("root_rotation_failed", problem=rejected.error.reason)
+
+        await succeeds(finish(), context, view, self.folder, name, failure="root_rotation_failed")

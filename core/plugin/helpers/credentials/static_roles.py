@@ -11,15 +11,15 @@ import msgspec
 
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, PathSpec, StorageView
-from holdfast.core.plugin.external_state import RotatedRecords, with_fields
+from holdfast.core.plugin.external_state import RotatedRecords, ServedPassword, with_fields
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.helpers.credentials import schedule
+from holdfast.core.plugin.helpers.credentials import intents, schedule
 from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.rotation import Rotation
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import Deadline
+from holdfast.core.plugin.side_effects import Deadline, SideEffect
 from holdfast.core.request import Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -59,16 +59,17 @@ class StaticRoles(Folder[R], Generic[R, S]):
             account=self._account,
             rotated_at=lambda role: role.rotated,
             adopt=self._adopt_newer,
-            rotate=self._rotate_soon,
+            served=ServedPassword(log_in=self._test_login, begin_rotation=self._begin_rotation),
         )
 
     async def _adopt_newer(self, ctx: HandlerContext, view: StorageView, name: str, stored: R | None, newer: R) -> None:
-        """Store the password from before a restore, and set it again: the restored role may have reapplied its own."""
+        """Store the password from before a restore. Only a rotation that has begun since then continues."""
         now = ctx.now.timestamp()
         role = with_fields(stored, newer, "password", "rotated", *self.history_fields)
-        if not role.next_password or role.intended <= newer.intended:  # no rotation has begun since the restore
-            role = with_fields(role, newer, "next_password", "intended")
-            role = msgspec.structs.replace(role, reapply_at=now, due=now, tries=0, problem="")
+        role = msgspec.structs.replace(role, reapply_at=0)
+        is_restored = role.intended <= newer.intended or await intents.is_restored(view, f"{self.path}/{name}")
+        if is_restored or not role.next_password:
+            role = msgspec.structs.replace(role, next_password="", tries=0, problem="")
         elif role.tries:
             role = msgspec.structs.replace(role, due=now)
         if stored is None:
@@ -76,10 +77,13 @@ class StaticRoles(Folder[R], Generic[R, S]):
         await manage(view, self._account(role), f"{self.path}/{name}")
         self._rotation.schedule(view, name, stored, role, now)
 
-    async def _rotate_soon(self, ctx: HandlerContext, view: StorageView, name: str, role: R) -> None:
-        password = role.next_password or await self._new(ctx, await self._system(view, role))
-        intended = msgspec.structs.replace(role, next_password=password)
-        self._rotation.adopt(view, name, role, intended, ctx.now.timestamp())
+    async def _test_login(self, ctx: HandlerContext, view: StorageView, role: R, until: Deadline) -> None:
+        await self._log_in(self._adapt(ctx, await self._system(view, role)), role, until)
+
+    async def _begin_rotation(self, ctx: HandlerContext, view: StorageView, name: str) -> SideEffect:
+        response = await self.rotate(msgspec.structs.replace(ctx, fields={"name": name}), view)
+        assert response.act is not None
+        return response.act
 
     def _inspect(self, context: AttentionContext, name: str, role: R) -> list[Item]:
         """Report a rotation that has failed or is late. One that missed its window is late until the next succeeds."""
@@ -101,6 +105,10 @@ class StaticRoles(Folder[R], Generic[R, S]):
     @abstractmethod
     def _credentials_response(self, role: R, now: float) -> dict[str, Any]:
         """Return the response data for a credentials request."""
+
+    async def _log_in(self, system: S, role: R, until: Deadline) -> None:  # noqa: ARG002
+        """Log in as the role's account. Raises as `ServedPassword.log_in` does."""
+        raise FailedPrecondition("its engine has no such test")
 
     def _adapt(self, context: HandlerContext | PeriodicContext, system: S) -> S:  # noqa: ARG002
         """Return the system as this request or periodic task uses it."""
@@ -168,6 +176,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         await manage(view, self._account(role), f"{self.path}/{name}")
         role = _with_next_rotation(role, unix_time(ctx.data["next_rotation"]), now)
         self._rotation.adopt(view, name, await self.find(ctx, view), role, now)
+        await intents.mark_current(view, f"{self.path}/{name}")
         return Response()
 
     def _changed(self, before: R | None, sent: Mapping[str, Any]) -> R:

@@ -14,8 +14,9 @@ from support.node.leases import count_lease_records
 from support.servers.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server
 
 from holdfast.core.leases.times import SLOT_S
-from holdfast.core.plugin.side_effects import LATE_S
+from holdfast.core.plugin.side_effects import LATE_S, Deadline, LoginRejected
 from holdfast.engines.database.drivers import Connections
+from holdfast.engines.database.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound, Unavailable
 
 ROLE = {"db_name": "postgresql", "creation_statements": CREATION, "default_ttl": "1h", "max_ttl": "24h"}
@@ -373,3 +374,11 @@ async def test_the_password_of_another_account_of_the_same_name_does_not_rotate_
     await rig.jobs.run_periodic(after_s=LATE_S + 10)
     assert (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert not mariadb.sql("SELECT 1 FROM mysql.user WHERE user = 'twice_clone'")
+
+
+async def test_login_as_a_static_user_recognizes_a_wrong_password(server: MysqlServer) -> None:
+    server.sql("CREATE USER limited IDENTIFIED BY 'its own'")
+    config = Config(**server.config)
+    await Connections().log_in_as(config, "limited", "its own", Deadline(15))
+    with pytest.raises(LoginRejected):
+        await Connections().log_in_as(config, "limited", "another", Deadline(15))

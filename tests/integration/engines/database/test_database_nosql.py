@@ -19,7 +19,7 @@ from support.node.engines import database_node, engine_node
 from support.node.leases import count_lease_records
 from support.servers.nosql import ADMIN, PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
 
-from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.driver import Revocation, Target
 from holdfast.engines.database.driver_parameters import pop_driver_parameters
@@ -112,6 +112,13 @@ async def test_static_role_after_root_rotation(server: Server) -> None:
     assert server.logs_in(user, (await rig.respond("read", "database/static-creds/s")).data["password"])
     assert not server.logs_in(user, PASSWORD)
     assert server.privileges(user) == privileges
+
+
+async def test_login_as_a_static_user_recognizes_a_wrong_password(server: Server) -> None:
+    user = server.add_user("its own")
+    await Connections().log_in_as(record(server), user, "its own", Deadline(15))
+    with pytest.raises(LoginRejected):
+        await Connections().log_in_as(record(server), user, PASSWORD, Deadline(15))
 
 
 async def test_interrupted_root_rotation_uses_pending_password(server: Server) -> None:

@@ -15,7 +15,9 @@ from holdfast.auth.gcp import GcpMethod
 from holdfast.core.plugin.hooks import resolve_hooks
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.kv.rotation import runner
 from holdfast.engines.pki import PkiEngine
+from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.server import plugins
 
 
@@ -81,6 +83,22 @@ def test_aws_keys_are_adopted() -> None:
     run_with_plugins(test, lambda: AwsEngine(aws_samples.FakeAws()))
 
 
+def test_deleted_aws_key_is_replaced() -> None:
+    cloud = aws_samples.FakeAws()
+
+    async def test(site: Site) -> None:
+        await site.write("sys/mounts/aws", type="aws")
+        await site.write("aws/config/root", access_key="AKIAEXAMPLE", secret_key="secret")
+        snapshot = await save(site)
+        await site.write("aws/static-roles/app", username="app", rotation_period="1h")
+        cloud.users["app"].clear()
+        await restore(site, snapshot)
+        assert not await repair(site)
+        assert (await read(site, "aws/static-creds/app"))["access_key"] in cloud.users["app"]
+
+    run_with_plugins(test, lambda: AwsEngine(cloud))
+
+
 def test_google_keys_and_accounts_are_adopted() -> None:
     async def test(site: Site) -> None:
         await site.write("sys/mounts/gcp", type="gcp")
@@ -123,4 +141,32 @@ def test_rotated_kv_secret_is_reported_until_its_next_rotation() -> None:
         await asyncio.sleep(40)
         assert await reported(site) == []
 
+    run_with_plugins(test)
+
+
+@pytest.mark.parametrize("is_in_effect", [True, False])
+def test_http_rotator_only_tests_a_restored_value(is_in_effect: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = []
+
+    def respond(_rotator: Any, event: dict[str, str], _until: Any) -> None:
+        steps.append(event["Step"])
+        if event["Step"] == "setSecret":
+            raise Unavailable("the response was lost")
+        if event["Step"] == "testSecret" and not is_in_effect:
+            raise FailedPrecondition("the login failed")
+
+    async def test(site: Site) -> None:
+        await site.write("secret/rotators/default", type="http", url="https://127.0.0.1:1/")
+        await site.write("secret/data/app", data={"password": "first"})
+        version_id = (await site.write("secret/rotation/app"))["version_id"]
+        await site.write("secret/data/app", data={"password": "second"}, version_id=version_id, stages=["AWSPENDING"])
+        await asyncio.sleep(15)
+        snapshot = await save(site)
+        assert steps[-1] == "setSecret"
+        steps.clear()
+        await restore(site, snapshot)
+        await asyncio.sleep(100)
+        assert steps[:2] == (["testSecret", "finishSecret"] if is_in_effect else ["testSecret"])
+
+    monkeypatch.setattr(runner, "_call_http_rotator", respond)
     run_with_plugins(test)

@@ -17,7 +17,7 @@ from support.simulated_sites import PERFORMANCE, Site
 from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.side_effects import Deadline, NothingDone
+from holdfast.core.plugin.side_effects import Deadline, LoginRejected
 from holdfast.core.plugin.walking import walk
 from holdfast.core.restore import engine
 from holdfast.engines.database import DatabaseEngine
@@ -29,15 +29,15 @@ from holdfast.storage.transaction import Transaction
 
 
 class Servers(Database):
-    """A driver for two servers that check the administrator's password."""
+    """A driver for two servers that check passwords."""
 
     def __init__(self) -> None:
         self.users = {url: {"admin": "initial"} for url in ("first", "second")}
 
     def _log_in(self, target: Target) -> dict[str, str]:
         users = self.users[target.url.rpartition("@")[2]]
-        if users["admin"] not in target.passwords:
-            raise NothingDone(FailedPrecondition("wrong password"))
+        if users.get(target.username) not in target.passwords:
+            raise LoginRejected(FailedPrecondition("wrong password"))
         return users
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:

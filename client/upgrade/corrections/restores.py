@@ -1,0 +1,22 @@
+"""Corrections of snapshot restores and their repair."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="restored rotations",
+        change="After a restore, an unfinished rotation never sets its restored password. A static role gets a fresh"
+        " one, and a pending root password or KV value is only tested",
+        action="After a restore, repeat the root and KV rotations that the snapshot had not finished",
+        reason="security",
+        check="your restore procedure",
+    ),
+    Correction(
+        area="snapshot repair",
+        change="`snapshot repair` logs in as each changed static role, and rotates a rejected password instead of"
+        " setting it. It exits with 2 if the login cannot be tested or the rotation fails",
+        action="Let these accounts log in from the nodes, or test them yourself and use `-dismiss`",
+        reason="security",
+        check="your restore procedure",
+    ),
+)
