@@ -14,6 +14,8 @@ from typing import Any
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
+from holdfast.proto.errors import Overloaded
+
 _BITS_MAX = 8192
 
 
@@ -35,7 +37,7 @@ def read(text: bytes) -> Any:
 
 
 def read_pkcs12(data: bytes, password: str) -> bytes:
-    """Return the key, certificate and chain of a PKCS #12 file as PEM. Raises ValueError.
+    """Return the key, certificate and chain of a PKCS #12 file as PEM. Raises ValueError and Overloaded.
 
     The library cannot skip its validation for PKCS #12, so a subprocess reads the file.
     """
@@ -48,7 +50,10 @@ def read_pkcs12(data: bytes, password: str) -> bytes:
             check=False,
         )
     except subprocess.TimeoutExpired:
-        raise ValueError("reading the PKCS #12 file timed out") from None
+        raise Overloaded(
+            f"reading the PKCS #12 file took over {_PKCS12_S:g} seconds, because the node is busy or the file uses very"
+            " many iterations: retry, or import it as PEM"
+        ) from None
     if done.returncode or not done.stdout:
         raise ValueError("the data is not a PKCS #12 file, or the password is wrong")
     return done.stdout
