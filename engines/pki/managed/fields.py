@@ -65,6 +65,10 @@ VERSION: Mapping[str, Field] = {
     "enabled": Boolean("Whether this certificate version and its private key can be read."),
     "tags": Metadata("Key-value pairs for the owner's own use.", count_max=15, key_bytes_max=512, value_bytes_max=512),
 }
+UPDATE: Mapping[str, Field] = {
+    **VERSION,
+    "exportable": Boolean("Set to false to withhold the private key permanently, in every version that has this key."),
+}
 CREATE: Mapping[str, Field] = {**POLICY, **VERSION}
 IMPORT: Mapping[str, Field] = {
     "bundle": Text(
@@ -142,6 +146,7 @@ def certificate_to_response(name: str, managed: ManagedCertificate, rules: Rules
         "enabled": False,
         "tags": managed.pending.tags,
         "content_type": managed.policy.content_type,
+        "exportable": managed.pending.exportable and managed.policy.exportable,
     }
 
 
@@ -160,6 +165,7 @@ def version_to_response(
         "enabled": version.enabled,
         "tags": version.tags,
         "content_type": version.content_type,
+        "exportable": version.exportable,
     }
 
 

@@ -35,6 +35,7 @@ from holdfast.engines.pki.managed.model import (
     UNKNOWN,
     ManagedCertificate,
     Pending,
+    Version,
 )
 from holdfast.engines.pki.managed.pkcs12 import encode_pkcs12
 from holdfast.engines.pki.managed.policy_issuance import authorize, build_policy_csr, issue_version, new_key, version_of
@@ -94,7 +95,7 @@ async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -
         return await hsm_keys.import_version(hsm, ctx, view, before, managed, version, private)
     managed = managed.with_version(version)
     store.save_key(view, managed, managed.latest, private, derived["key_type"])
-    await store.save(view, name, before, managed)
+    managed = await store.save(view, name, before, managed)
     body = certificate_to_response(name, managed, await rules(view))
     return Response(data=body, warnings=_warn_of_exportable_keys(before, managed))
 
@@ -134,14 +135,16 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
-    """Update a version's enabled flag and tags."""
+    """Update a version's enabled flag and tags, or make its key non-exportable."""
     name = ctx.fields["name"]
     before = await store.load(ctx, view)
     changes = {field: ctx.data[field] for field in ("enabled", "tags") if ctx.data[field] is not None}
     if before.pending and _names_placeholder(before, ctx.fields["version"]):
+        await _update_exportable(ctx, view, before, before.pending)
         managed = msgspec.structs.replace(before, pending=msgspec.structs.replace(before.pending, **changes))
     else:
         number, version = await store.load_version(view, before, ctx.fields["version"])
+        await _update_exportable(ctx, view, before, version)
         changed = msgspec.structs.replace(before.versions.get(number, version), updated=ctx.now, **changes)
         managed = msgspec.structs.replace(before, versions={**before.versions, number: changed})
     await store.save(view, name, before, managed)
@@ -243,10 +246,19 @@ async def delete_pending(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data=body)
 
 
+async def _update_exportable(
+    ctx: HandlerContext, view: StorageView, managed: ManagedCertificate, version: Version | Pending
+) -> None:
+    if ctx.data["exportable"] is False:
+        await store.withhold_key(view, managed, version)
+    elif ctx.data["exportable"] and not version.exportable:
+        raise FailedPrecondition("a non-exportable key cannot become exportable: create a version with a new key")
+
+
 def _warn_of_exportable_keys(before: ManagedCertificate | None, after: ManagedCertificate) -> tuple[str, ...]:
     if before is None or not before.latest or not before.current.exportable or after.policy.exportable:
         return ()
-    return ("exportable=false applies only to new versions: disable the earlier ones to withhold their keys",)
+    return ("exportable=false applies only to new versions: set it on each earlier version to withhold its key",)
 
 
 def _names_placeholder(managed: ManagedCertificate, text: str) -> bool:

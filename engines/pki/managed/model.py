@@ -3,6 +3,7 @@
 managed/<name>             a certificate and its latest version (`ManagedCertificate`)
 managed-versions/<id>/<n>  an earlier version (`EarlierVersion`), from feature level 5
 managed-keys/<id>/<n>      the private key of version n; 0 is the pending version
+managed-withheld/<id>      the keys that were made non-exportable later (`withheld_keys.py`)
 managed-moving/<name>      marks a certificate whose record may still hold earlier versions
 managed-backfill           the progress of marking all existing certificates so
 managed-purged/<id>        marks a purged certificate whose versions and keys are still being deleted
@@ -71,7 +72,8 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     certificate, chain: DER. The chain excludes the certificate itself.
     not_before, not_after: the certificate's notBefore and notAfter.
-    content_type, exportable: fixed at creation. Without a content type, both still depend on the policy: see `pinned`.
+    content_type, exportable: fixed at creation, unless the key is withheld later. Without a content type, both still
+        depend on the policy: see `pinned`.
     is_issued: whether this mount signed it at `created`, which `not_before` may precede by any amount.
     hsm: the id of the key in the HSM, or b"" if the key is in storage.
     """

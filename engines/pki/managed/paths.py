@@ -13,7 +13,7 @@ from holdfast.core.plugin.names import PAGING, Limit
 from holdfast.engines.pki.managed import contacts_and_issuers as register
 from holdfast.engines.pki.managed import handlers, recovery, store
 from holdfast.engines.pki.managed import key_operations as key_use
-from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, POLICY, PRIVATE, VERSION
+from holdfast.engines.pki.managed.fields import CREATE, IMPORT, ISSUER, MERGE, POLICY, PRIVATE, UPDATE
 
 _CAPTURES = {
     "name": "The name of the certificate.",
@@ -73,7 +73,7 @@ def managed_paths(hsm: Hsm) -> tuple[PathSpec, ...]:
             "certificates/{name}/{version}",
             "A version of a managed certificate.",
             read=OperationSpec(handlers.read, "Read the certificate, without its private key."),
-            update=OperationSpec(handlers.update, "Update the version's attributes.", VERSION),
+            update=OperationSpec(handlers.update, "Update the version's attributes.", UPDATE),
         ),
         _path(
             "private/{name}/{version}",

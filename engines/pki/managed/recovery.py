@@ -122,8 +122,8 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
         raise Conflict("the certificate is still being purged: retry in a minute")
     for number, private in backup.keys.items():
         store.save_key(view, backup.managed, number, private, backup.managed.policy.key_type)
-    await store.save(view, backup.name, None, backup.managed)
-    return Response(data=certificate_to_response(backup.name, backup.managed, await rules(view)))
+    restored = await store.save(view, backup.name, None, backup.managed)
+    return Response(data=certificate_to_response(backup.name, restored, await rules(view)))
 
 
 async def _load(ctx: HandlerContext, view: StorageView) -> ManagedCertificate:

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers import compatibility, version_ids
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
@@ -16,6 +16,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import records
+from holdfast.engines.pki.managed import withheld_keys
 from holdfast.engines.pki.managed.model import EarlierVersion, ManagedCertificate, Pending, Policy, Version
 from holdfast.engines.pki.records import Key
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
@@ -59,12 +60,17 @@ async def load_for_create(ctx: HandlerContext, view: StorageView) -> ManagedCert
 async def load_version(view: StorageView, managed: ManagedCertificate, text: str) -> tuple[int, Version]:
     """Return the number and content of the version that an id, a number or "latest" names. Raise NotFound."""
     number = version_ids.number_of(managed.id, managed.numbers, managed.latest, text)
+    withheld = await withheld_keys.load(view, managed)
+    return number, withheld.restrict(await _load_stored_version(view, managed, number))
+
+
+async def _load_stored_version(view: StorageView, managed: ManagedCertificate, number: int) -> Version:
     if number in managed.versions:
-        return number, managed.versions[number].pinned(managed.policy)
+        return managed.versions[number].pinned(managed.policy)
     earlier = await records.find(view, _version_path(managed, number), EarlierVersion)
     if earlier is None:
         raise MissingRecord("a version of a managed certificate is missing")
-    return number, earlier.version
+    return earlier.version
 
 
 async def scan_versions(
@@ -75,8 +81,28 @@ async def scan_versions(
         yield await load_version(view, managed, number)
 
 
-async def save(view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate) -> None:
-    """Store a changed certificate, and reschedule its renewal or purge."""
+async def withhold_key(view: StorageView, managed: ManagedCertificate, version: Version | Pending) -> None:
+    """Make a version's key non-exportable in all versions that have it. The caller must then `save` the certificate."""
+    withheld = await withheld_keys.add(view, managed, version)
+    level = await view.feature_level()
+    if compatibility.reads_withheld_keys(level):
+        return
+    size = 0
+    async for text in paced([str(number) for number in managed.numbers if number not in managed.versions]):
+        stored = await _load_stored_version(view, managed, int(text))
+        if (restricted := withheld.restrict(stored)) == stored:
+            continue
+        size += len(msgspec.msgpack.encode(restricted))
+        if size > _PAGE_BYTES:
+            level.require(FeatureLevel.V0_7, "exportable=false for a key that this many versions share")
+        await _copy_versions(view, managed, {int(text): restricted})
+
+
+async def save(
+    view: StorageView, name: str, before: ManagedCertificate | None, after: ManagedCertificate
+) -> ManagedCertificate:
+    """Store a changed certificate, reschedule its renewal or purge, and return it as stored."""
+    after = (await withheld_keys.load(view, after)).restrict_all(after)
     if page := await _movable_versions(view, after):
         if len(page) == len(after.versions) - 1:
             await _copy_versions(view, after, page)
@@ -85,6 +111,7 @@ async def save(view: StorageView, name: str, before: ManagedCertificate | None, 
             view.put(f"{MOVING}/{name}", b"")
     records.save(view, f"{FOLDER}/{name}", after)
     _schedule(view, name, before, after)
+    return after
 
 
 async def move_versions(view: StorageView, name: str, managed: ManagedCertificate) -> bool:

@@ -14,11 +14,12 @@ from support.node.pki import parsed, pki, work
 from support.prerequisites import require
 
 from holdfast.core.plugin import FeatureLevel
+from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.walking import walk
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.model import PEM, PKCS12
-from holdfast.proto.errors import Conflict
+from holdfast.proto.errors import Conflict, Overloaded
 
 DAY_S = 86_400
 WEB = "pki/managed/certificates/web"
@@ -219,3 +220,17 @@ async def test_pkcs12_file_loads_with_openssl_and_keytool(tmp_path, key_type, ex
     if exportable:
         request = x509.load_pem_x509_csr(run("keytool", "-certreq", "-alias", "web", *keystore).encode())
         assert request.is_signature_valid
+
+
+async def test_pkcs12_timeout_is_not_reported_as_a_bad_file(monkeypatch):
+    node = await pki()
+    await node.ask("update", WEB, POLICY)
+    monkeypatch.setattr(private_keys, "_PKCS12_S", 0)
+    with pytest.raises(Overloaded, match="PKCS #12 file took"):
+        await node.ask("update", "pki/managed/import/copy", {"bundle": await secret(node, 1)})
+
+
+async def test_old_import_keeps_its_names_when_it_is_made_non_exportable():
+    node = await old_import("self")
+    await node.ask("update", f"{WEB}/1", {"exportable": False})
+    assert await version_after(node, 80) == (2, set(NAMES))

@@ -192,3 +192,13 @@ async def test_rotation_that_was_scheduled_after_the_expiry_is_corrected(monkeyp
         await key_with(azure, action("Rotate", timeBeforeExpiry="P30D"))
     await LeaderJobs(azure.node, [TransitEngine()]).run_periodic(71 * DAY_S)
     assert number_of(await azure.ok("GET", "/keys/k")) == 2
+
+
+async def test_secret_of_a_withheld_version_has_no_key():
+    azure = await new_vault()
+    policy = certificate_policy("Self") | {"secret_props": {"contentType": "application/x-pem-file"}}
+    await azure.ok("POST", "/certificates/web/create", {"policy": policy})
+    assert "PRIVATE KEY" in (await azure.ok("GET", "/secrets/web"))["value"]
+    await azure.node.ask("update", "pki/managed/certificates/web/1", {"exportable": False})
+    assert "PRIVATE KEY" not in (await azure.ok("GET", "/secrets/web"))["value"]
+    assert not (await azure.ok("GET", "/keys/web"))["attributes"]["exportable"]

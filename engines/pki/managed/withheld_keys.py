@@ -1,0 +1,68 @@
+"""The keys of a managed certificate that were made non-exportable after their creation.
+
+They are recorded by digest, because versions can share a key. The record outlives a purge, so that restoring an earlier
+backup exports none of them.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import dataclass
+from typing import TypeVar
+
+import msgspec
+from cryptography import x509
+
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.engines.pki import keys
+from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Version
+
+_FOLDER = "managed-withheld"
+_DIGEST_BYTES = 32
+
+V = TypeVar("V", Version, Pending)
+
+
+@dataclass(frozen=True)
+class WithheldKeys:
+    """One certificate's record: the concatenated SHA-256 digests of the public keys."""
+
+    digests: bytes
+
+    def restrict(self, version: V) -> V:
+        """Return a version, made non-exportable if it has one of the keys."""
+        if self.digests and version.exportable and _digest(version) in self.digests:
+            return msgspec.structs.replace(version, exportable=False)
+        return version
+
+    def restrict_all(self, managed: ManagedCertificate) -> ManagedCertificate:
+        """Apply `restrict` to the versions in a certificate's own record, including the pending one."""
+        versions = {number: self.restrict(version) for number, version in managed.versions.items()}
+        pending = managed.pending and self.restrict(managed.pending)
+        return msgspec.structs.replace(managed, versions=versions, pending=pending)
+
+
+async def load(view: StorageView, managed: ManagedCertificate) -> WithheldKeys:
+    """Return a certificate's withheld keys."""
+    digests = await view.get(f"{_FOLDER}/{managed.id}") or b""
+    if len(digests) % _DIGEST_BYTES:
+        raise BadRecord("the list of a certificate's non-exportable keys does not parse", digests)
+    return WithheldKeys(digests)
+
+
+async def add(view: StorageView, managed: ManagedCertificate, version: Version | Pending) -> WithheldKeys:
+    """Record a version's key, and return all the certificate's withheld keys."""
+    digests = (await load(view, managed)).digests
+    if (digest := _digest(version)) not in digests:
+        digests += digest
+        view.put(f"{_FOLDER}/{managed.id}", digests)
+    return WithheldKeys(digests)
+
+
+def _digest(version: Version | Pending) -> bytes:
+    if isinstance(version, Pending):
+        public = x509.load_der_x509_csr(version.request).public_key()
+    else:
+        public = x509.load_der_x509_certificate(version.certificate).public_key()
+    return hashlib.sha256(keys.public_der(public)).digest()
