@@ -7,7 +7,8 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from holdfast.client.upgrade.checks import DEFAULT_TTL_S, Check, Findings, policies, roles
-from holdfast.client.upgrade.survey import Survey
+from holdfast.client.upgrade.survey import Mount, Survey
+from holdfast.proto.errors import HoldfastError, NotFound
 
 _GROUPS_PARAMETER = {"auth/jwt": "groups_claim", "auth/oidc": "groups_claim", "auth/gcp": "add_group_aliases"}
 _ALWAYS_REPORT_GROUPS = ("auth/ldap", "auth/github", "auth/azure")
@@ -128,10 +129,25 @@ def _lists_default(role: Mapping[str, Any], kind: str) -> bool:
 
 
 def token_periods(survey: Survey) -> Findings:
-    """Find the token roles whose period exceeds their mount's maximum TTL."""
+    """Find the token roles and the tokens whose period exceeds their mount's maximum TTL."""
     for mount in survey.mounts("auth/token"):
+        maximum_s = survey.read(f"{mount.namespace}sys/auth/token/tune").get("max_lease_ttl") or DEFAULT_TTL_S
         for path, role in survey.objects(f"{mount.path}roles/"):
-            if period_s := role.get("token_period"):
-                maximum_s = survey.read(f"{mount.namespace}sys/auth/token/tune").get("max_lease_ttl") or DEFAULT_TTL_S
-                if period_s > maximum_s:
-                    yield f"{path}: token_period exceeds {maximum_s} s"
+            if (role.get("token_period") or 0) > maximum_s:
+                yield f"{path}: token_period exceeds {maximum_s} s"
+        for token in _tokens(survey, mount):
+            if token["path"].startswith("auth/token/") and token.get("period", 0) > maximum_s:
+                yield f"{mount.path}accessors: {token['accessor']}: period exceeds {maximum_s} s"
+
+
+def _tokens(survey: Survey, mount: Mount) -> Iterator[dict[str, Any]]:
+    """Yield a namespace's tokens, up to the first lookup that fails. A lookup by accessor does not reveal the token."""
+    path = f"{mount.path}lookup-accessor"
+    for accessor, _ in survey.scan(f"{mount.path}accessors"):
+        try:
+            yield survey.client.logical.write(path, {"accessor": accessor}).data or {}
+        except NotFound:  # it has expired
+            continue
+        except HoldfastError as error:
+            survey.gaps.append(f"{path}: {error.message}")
+            return

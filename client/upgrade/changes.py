@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from holdfast.client.upgrade import access_checks, checks, client_checks
+from holdfast.client.upgrade import access_checks, certificate_checks, checks, client_checks, corrections
 from holdfast.client.upgrade.access_checks import in_vault_mode
 
 
@@ -21,24 +22,55 @@ class Change(NamedTuple):
     """Whether the command fails if the check is incomplete, because an outage cannot be ruled out."""
 
 
+def _to_advice(action: str) -> str:
+    """Return a cell of the upgrade notes as a sentence without links and emphasis."""
+    return action and re.sub(r"\[([^]]*)]\([^)]*\)|\*\*", r"\1", action) + "."
+
+
 _CLIENTS = "your clients and scripts"
 _DEPLOYMENT = "your deployment and monitoring"
 _TERRAFORM = "your Terraform configuration"
+
+_IMPORTED_CERTIFICATES = Change(
+    "renewals of imported certificates",
+    certificate_checks.imports_with_missing_names,
+    "Their policies lack these names, so a renewal fails or drops them: add the names at managed/policies/NAME.",
+)
+"""Also a precondition, because the renewal may be due several upgrades later."""
 
 PRECONDITIONS = (
     Change("members", checks.members, "A rolling upgrade needs three unsealed voters.", is_required=True),
     Change("configuration", checks.configuration, "The new release would not start: correct the configuration."),
     Change("extras", checks.extras, "Install the new release from the `full` lock, or add these extras."),
     Change("stored objects", checks.stored_objects, "The new release's diagnose reports these: correct them first."),
+    Change(
+        "exportable certificate keys",
+        certificate_checks.keys_exportable_despite_policy,
+        "These versions are exportable, although their policy is not: once all nodes run 0.7.0 or later, write"
+        " exportable=false to each.",
+    ),
+    _IMPORTED_CERTIFICATES,
 )
 
 CHANGES: Mapping[str, Sequence[Change]] = {
+    corrections.RELEASE: tuple(
+        Change(one.area.replace("`", ""), one.check, _to_advice(one.action)) for one in corrections.load_corrections()
+    ),
     "0.5.0": (
         Change("credentials of other namespaces", _CLIENTS),
         Change("revocations that did nothing", _CLIENTS),
         Change("Helm upgrades", _DEPLOYMENT),
-        Change("managed certificate lifecycles", _CLIENTS),
-        Change("managed certificate imports and reads", _CLIENTS),
+        Change(
+            "managed certificate lifecycles",
+            certificate_checks.exportable_certificates,
+            "exportable=false in their policies will no longer withhold existing keys: set it on each version instead.",
+        ),
+        Change(
+            "managed certificate imports and reads",
+            certificate_checks.pending_certificates,
+            "Reading these will succeed with an empty certificate: make scripts wait until it is not empty.",
+        ),
+        _IMPORTED_CERTIFICATES,
         Change("many Active Directory groups", "your identity providers"),
         Change("key rotation before expiry", _CLIENTS),
         Change("clients of two sites", _CLIENTS),
@@ -218,5 +250,5 @@ CHANGES: Mapping[str, Sequence[Change]] = {
 }
 """By the last release that has the earlier behaviour."""
 
-SUPPORTED_LEVELS = {"0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
+SUPPORTED_LEVELS = {"0.6.0": 5, "0.5.0": 4, "0.4.0": 3, "0.3.0": 2, "0.2.0": 1}
 """The highest feature level of each release, by which a member's release is recognized."""

@@ -44,7 +44,7 @@ def check_upgrade(survey: Survey) -> Report:
     version = _lowest_version(survey)
     releases = [release for release in CHANGES if level <= SUPPORTED_LEVELS[release] and version <= _minor(release)]
     changes = [*PRECONDITIONS, *(change for release in releases for change in CHANGES[release])]
-    return Report(releases, [_run(change, survey) for change in changes])
+    return Report(releases, [_run(change, survey) for change in dict.fromkeys(changes)])
 
 
 def _lowest_supported_level(survey: Survey) -> int:
@@ -77,7 +77,7 @@ def _run(change: Change, survey: Survey) -> Result:
     if isinstance(change.check, str):
         result.not_checked.append(change.check)
         return result
-    survey.gaps.clear()
+    survey.begin_check()
     try:
         for finding in change.check(survey):
             if isinstance(finding, Outage):

@@ -13,6 +13,11 @@ from holdfast.proto.errors import HoldfastError, NotFound
 Review = Callable[[Sequence[str], object], dict[str, Any]]
 """Runs `holdfastd upgrade-review` with arguments and input. Raises HoldfastError."""
 
+SCANNED_MAX = 10_000
+"""How many entries one check takes from lists that grow with use, such as tokens. Each may cost another request."""
+
+_PAGE = 100
+
 
 class Mount(NamedTuple):
     """A secrets engine or an auth method. path: includes the namespace. type: has the prefix `auth/` for a method."""
@@ -34,10 +39,37 @@ class Survey:
         self.environment = environment or {}
         self.gaps: list[str] = []
         """What the current check could not read, and why."""
+        self._scanned = 0
         self._review = review
         self._responses: dict[str, dict[str, Any] | HoldfastError] = {}
         self._policy_review: dict[str, Any] | None = None
         self._object_review: dict[str, Any] | None = None
+
+    def begin_check(self) -> None:
+        """Reset the gaps, and the count of scanned entries."""
+        self.gaps.clear()
+        self._scanned = 0
+
+    def scan(self, path: str) -> Iterator[tuple[str, dict[str, Any]]]:
+        """Yield the keys of a long list with their `key_info`, uncached. What exceeds SCANNED_MAX is a gap."""
+        parameters: dict[str, Any] = {"limit": _PAGE}
+        while True:
+            try:
+                page = self.client.logical.list(path, parameters).data or {}
+            except NotFound:
+                return
+            except HoldfastError as error:
+                self.gaps.append(f"{path}/: {error.message}")
+                return
+            if not page.get("keys"):
+                return
+            for key in page["keys"]:
+                if self._scanned >= SCANNED_MAX:
+                    self.gaps.append(f"{path}/: the check stopped after {SCANNED_MAX:,} entries")
+                    return
+                self._scanned += 1
+                yield key, page.get("key_info", {}).get(key, {})
+            parameters["after"] = page["keys"][-1]
 
     def read(self, path: str) -> dict[str, Any]:
         """Return a path's data, or nothing if it is missing or unreadable. A path that ends in "/" is listed."""
@@ -96,6 +128,10 @@ class Survey:
         if self._policy_review is None:  # the reads above are repeated, so that each check reports their gaps
             self._policy_review = self._review(["policies"], {"policies": policies, "mounts": mounts})
         return self._policy_review
+
+    def review_certificates(self, candidates: Mapping[str, Mapping[str, str]]) -> dict[str, Any]:
+        """Return the names that each certificate's renewal would drop. Raises HoldfastError."""
+        return self._review(["certificates"], candidates)
 
     def review_objects(self) -> dict[str, Any]:
         """Return the review of the mounts' objects and of the policies. Raises HoldfastError."""

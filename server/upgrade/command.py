@@ -32,6 +32,14 @@ def policies() -> None:
 
 
 @upgrade_review.command()
+def certificates() -> None:
+    """Find the names that the renewals of managed certificates would drop."""
+    from holdfast.server.upgrade.certificates import review_certificates
+
+    click.echo(json.dumps(review_certificates(json.load(sys.stdin))))
+
+
+@upgrade_review.command()
 def paths() -> None:
     """List the paths of the mounts' objects that this release can review."""
     from holdfast.server.upgrade.objects import list_paths

@@ -1,4 +1,4 @@
-"""Writes the generated reference pages, and the client's tables of what the nodes declare."""
+"""Writes the generated reference pages, the latest upgrade notes, and the client's tables of what the nodes declare."""
 
 from support.checkout import ROOT
 
@@ -11,6 +11,7 @@ from reference import (
     policy_routes,
     settings,
     sudo_paths,
+    upgrade_notes,
     vault_differences,
     vault_mode,
     vault_parameters,
@@ -50,7 +51,7 @@ def main() -> None:
     for name, text in pages.items():
         (FOLDER / name).parent.mkdir(exist_ok=True)
         (FOLDER / name).write_text(text)
-    for table in SOURCE_TABLES:
+    for table in (*SOURCE_TABLES, upgrade_notes):
         table.FILE.write_text(table.source())
 
 

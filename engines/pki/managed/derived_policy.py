@@ -76,15 +76,23 @@ def find_missing_names(managed: ManagedCertificate) -> dict[str, Any]:
     if not managed.latest or managed.versions[managed.latest].content_type:
         return {}
     certificate = x509.load_der_x509_certificate(managed.current.certificate)
-    names = _derive_names(certificate)
-    if any(getattr(managed.policy, field) for field in names):
+    if any(getattr(managed.policy, field) for field in _derive_names(certificate)):
         return {}
-    if managed.pending:
-        request = x509.load_der_x509_csr(managed.pending.request)
-        if request.public_key() == certificate.public_key() or _find_extension(request, x509.SubjectAlternativeName):
-            return {}
+    request = x509.load_der_x509_csr(managed.pending.request) if managed.pending else None
+    return find_imported_names(certificate, request, managed.policy.issuer)
+
+
+def find_imported_names(
+    certificate: x509.Certificate, request: x509.CertificateSigningRequest | None, issuer: str
+) -> dict[str, Any]:
+    """Return a certificate's names as parameters, unless the last CSR or a policy without names accounts for them."""
+    if request and request.public_key() == certificate.public_key():
+        return {}
+    if request and _find_extension(request, x509.SubjectAlternativeName):
+        return {}
+    names = _derive_names(certificate)
     missing = {name.lower() for values in names.values() for name in values}
-    if managed.pending or managed.policy.issuer != UNKNOWN:  # the mount repeats the common name when it signs
+    if request or issuer != UNKNOWN:  # the mount repeats the common name when it signs
         common_names = certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)
         missing -= {to_idna(str(name.value)).lower() for name in common_names}
     return names if missing else {}

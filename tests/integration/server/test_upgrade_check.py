@@ -65,6 +65,7 @@ AFFECTED = {
     "outbound connections": "auth/kubernetes/config",
     "rejected renewal checks": "auth/aws/",
     "cached signing keys": "auth/azure/",
+    "deleted Google identities": "auth/gcp/",
     "Azure variables": "auth/azure/",
     "audit location": "sys/audit/",
     "audit destinations": "sys/audit/inside/",

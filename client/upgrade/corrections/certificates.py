@@ -1,0 +1,48 @@
+"""Corrections of certificate logins and managed certificates."""
+
+from holdfast.client.upgrade.checks import Findings
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
+from holdfast.client.upgrade.survey import Survey
+
+
+def find_crls(survey: Survey) -> Findings:
+    """Name every CRL of the `cert` method, because reads do not show who signed one."""
+    for mount in survey.mounts("auth/cert"):
+        folder = f"{mount.path}crls/"
+        yield from (folder + name for name in survey.read(folder).get("keys", ()))
+
+
+CORRECTIONS = (
+    Correction(
+        area="CRLs of reissued CAs",
+        change="The `cert` method [applies a CRL](../auth-methods/cert.md#revocation-checks) whose key identifier"
+        " differs from the certificate's, unless the CA's key shows that another CA signed it. **Revoked certificates"
+        " of a reissued CA could log in**",
+        action="If a CRL's CA was reissued, revoke the tokens of the certificates that it lists. If two CAs share a"
+        " name, test a login with a certificate of each",
+        reason="security",
+        check=find_crls,
+    ),
+    Correction(
+        area="non-exportable certificate versions",
+        change="`exportable=false` on a version of a managed certificate [withholds its key"
+        " permanently](../secrets-engines/pki.md#managed-certificates). The parameter was unknown there",
+        action="",
+        reason="security",
+        check="your clients and scripts",
+        differences=(
+            Difference(
+                request=".*/managed/(policies|certificates|import)/.*",
+                field=r"warnings\.\d+",
+                after=".*exportable=false applies only to new versions.*",
+            ),
+        ),
+    ),
+    Correction(
+        area="slow PKCS #12 imports",
+        change="An import whose file is not read within 10 seconds gets 429. It got 400, as for a wrong password",
+        action="Retry, or import the certificate as PEM",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+)
