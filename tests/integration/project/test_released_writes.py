@@ -47,12 +47,6 @@ def stored_value(response: requests.Response, name: str) -> str | None:
     return _UUID.sub("UUID", repr(data[name]).replace(node_url, "NODE")) if name in data else None
 
 
-def has_moved_warnings(before: requests.Response, now: requests.Response) -> bool:
-    """Return whether a response that had only warnings now has them in a header, as the upgrade notes say."""
-    is_moved = (before.status_code, now.status_code) == (200, 204) and "X-Holdfast-Warnings" in now.headers
-    return is_moved and before.json()["data"] is None
-
-
 def compare_writes(nodes: NodePair, is_selected: Callable[[Parameter], bool]) -> dict[Parameter, str]:
     """Return, for each parameter whose write the release accepts, how the result differs today, or ""."""
     new = nodes.new_parameters()
@@ -64,7 +58,7 @@ def compare_writes(nodes: NodePair, is_selected: Callable[[Parameter], bool]) ->
                 break
             if write.parameter in new:  # the release ignored it, with a warning
                 problem = "" if now.ok or "feature level" in now.text else f"rejected: {now.text}"
-            elif now.status_code != before.status_code and not has_moved_warnings(before, now):
+            elif now.status_code != before.status_code:
                 problem = f"status {now.status_code} instead of {before.status_code}: {now.text}"
             else:
                 was, value = (stored_value(read, write.parameter.name) for read in nodes.send("GET", write.read_path))

@@ -12,7 +12,7 @@ from support.credentials_sim import checks, faults, restores, steps, upgrades
 from support.credentials_sim.environment import Link, real_drivers
 from support.credentials_sim.releases import current, released
 from support.credentials_sim.servers import ENCODINGS, running_servers
-from support.credentials_sim.world import World, uses_last_release
+from support.credentials_sim.world import World
 from support.replication_sim.environment import replacements
 from support.replication_sim.runner import Result, simulate
 from support.replication_sim.topology import activate_over
