@@ -35,6 +35,7 @@ PARTS = {
     "simulate-credentials": "make simulate-credentials",
     "random-migrations": "make random-migrations",
     "compare-histories": "make compare-histories",
+    "compare-releases": "make compare-releases OLDER= NEWER= AREAS=",
     "network-matrix": "make network-matrix ROWS=",
     "azure-clients": "make test-azure-clients",
     "pods": "make test-pods",

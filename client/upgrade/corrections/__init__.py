@@ -1,9 +1,7 @@
-'''The changes of behavior since the last release. Each is declared once, in `CORRECTIONS` of its area's module.
+"""The changes of behavior since the last release. Each is declared once, in `CORRECTIONS` of its area's module.
 
 A declaration gives the row in the upgrade notes, the check of `upgrade-check`, and the differences that the comparison
 with the release accepts (`make compare-releases`). The modules of this package are discovered. For example:
-
-    """Corrections of tokens."""
 
     from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 
@@ -19,7 +17,7 @@ with the release accepts (`make compare-releases`). The modules of this package 
             ),
         ),
     )
-'''
+"""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ class Difference:
     request: str
     """A pattern for the request, as the comparison prints it: `POST auth/token/create`, or `holdfast read ...`."""
     field: str
-    """A pattern for `status`, `exit_code`, or the path of a field, such as `data.keys.0`."""
+    """A pattern for `status`, `exit_code`, or the path of a field, such as `data.keys`."""
     before: str = ".*"
     """A pattern for the release's value, as the comparison prints it. A missing field is `<absent>`."""
     after: str = ".*"
@@ -41,4 +41,4 @@ class Correction:
     check: Check | str
     """Finds the affected objects. A string names what the change depends on, which the cluster does not show."""
     differences: tuple[Difference, ...] = ()
-    """What the comparison accepts. Empty if no generated request shows the change, as with periodic work."""
+    """What the comparison accepts. Empty if no generated request shows the change, as with messages or periodic work."""

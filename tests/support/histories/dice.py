@@ -43,3 +43,29 @@ class Dice(Random):
             | self.some(0.7, token_policies=[policies])
             | self.some(0.2, token_ttl=DURATIONS, token_max_ttl=DURATIONS, token_type=("service", "batch", "default"))
         )
+
+    def token_parameters(self, held: Sequence[str], *, has_role: bool) -> dict[str, Any]:
+        """Return some of the parameters that create a token. held: the creator's policies."""
+        return (
+            self.some(0.5, policies=[self.policies(), self.subset(held, 0.7)])
+            | self.some(0.25, ttl=DURATIONS, explicit_max_ttl=DURATIONS)
+            | self.some(0.2, meta=[{"team": "web"}], display_name=("job", "Night_run v1.2!"))
+            | self.some(0.1, period=DURATIONS, num_uses=(5, 60), type=("batch", "service"))
+            | self.some(0.1, no_parent=[True], no_default_policy=[True], renewable=[False])
+            | self.some(0.15 if has_role else 0.01, entity_alias=("job-1", "JOB-1", "job-2", "other"))
+        )
+
+    def token_role(self) -> dict[str, Any]:
+        """Return some of a token role's settings."""
+        types = ("service", "default-service", "default-batch")
+        settings = (
+            self.token_limits()
+            | self.some(0.3, allowed_policies=[self.policies() + self.policies()], orphan=(True, True, False))
+            | self.some(0.15, disallowed_policies=[self.policies()], renewable=(False, True), path_suffix=["v1-x"])
+            | self.some(0.15, allowed_policies_glob=("*red", "*"), disallowed_policies_glob=("no-*", "d*"))
+            | self.some(0.2, token_type=types)
+            | self.some(0.6, allowed_entity_aliases=("job-*", "job-1"))
+        )
+        if self.chance(0.05):
+            settings |= {"token_type": "batch", "orphan": True, "renewable": False}
+        return settings

@@ -17,7 +17,7 @@ from support.histories.provider import Provider
 
 STEPS = 30
 
-_RULES = {
+RULES = {
     "red": ("kv/red", '"read"'),
     "blue": ("kv/*", '"read"'),
     "no-red": ("kv/red", '"deny"'),
@@ -31,7 +31,7 @@ def prepare(products: Products) -> None:
     products.write("sys/mounts/kv", type="kv")
     for path in SECRETS:
         products.write(path, value=path)
-    for name, (path, capabilities) in _RULES.items():
+    for name, (path, capabilities) in RULES.items():
         products.write(f"sys/policies/acl/{name}", policy=f'path "{path}" {{ capabilities = [{capabilities}] }}')
 
 
@@ -120,14 +120,7 @@ class History:
         (parent,) = dice.choices([None, *tokens], [2, *(10 if _may_create(token) else 1 for token in tokens)])
         path = "auth/token/" + dice.choice(["create", "create", "create-orphan"] + [f"create/{r}" for r in ROLES] * 2)
         held = parent.properties["policies"] if parent else None
-        body = (
-            dice.some(0.5, policies=[dice.policies(), dice.subset(held or ["root"], 0.7)])
-            | dice.some(0.25, ttl=DURATIONS, explicit_max_ttl=DURATIONS)
-            | dice.some(0.2, meta=[{"team": "web"}], display_name=("job", "Night_run v1.2!"))
-            | dice.some(0.1, period=DURATIONS, num_uses=(5, 60), type=("batch", "service"))
-            | dice.some(0.1, no_parent=[True], no_default_policy=[True], renewable=[False])
-            | dice.some(0.15 if path.endswith(ROLES) else 0.01, entity_alias=("job-1", "JOB-1", "job-2", "other"))
-        )
+        body = dice.token_parameters(held or ["root"], has_role=path.endswith(ROLES))
         self._products.note(path, body, "by", parent or "root")
         responses = self._products.send("POST", path, body, token=parent.id if parent else None)
         is_root = _vaults_auth(responses).get("token_policies") == ["root"]
@@ -173,19 +166,7 @@ class History:
             self._write_token_role(role)
 
     def _write_token_role(self, role: str) -> None:
-        dice = self._dice
-        types = ("service", "default-service", "default-batch")
-        settings = (
-            dice.token_limits()
-            | dice.some(0.3, allowed_policies=[dice.policies() + dice.policies()], orphan=(True, True, False))
-            | dice.some(0.15, disallowed_policies=[dice.policies()], renewable=(False, True), path_suffix=["v1-x"])
-            | dice.some(0.15, allowed_policies_glob=("*red", "*"), disallowed_policies_glob=("no-*", "d*"))
-            | dice.some(0.2, token_type=types)
-            | dice.some(0.6, allowed_entity_aliases=("job-*", "job-1"))
-        )
-        if dice.chance(0.05):
-            settings |= {"token_type": "batch", "orphan": True, "renewable": False}
-        self._products.configure(f"auth/token/roles/{role}", settings)
+        self._products.configure(f"auth/token/roles/{role}", self._dice.token_role())
 
     def _tune(self, method: Method) -> None:
         path = self._dice.choice((method.path, "auth/token"))

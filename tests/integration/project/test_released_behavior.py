@@ -1,0 +1,67 @@
+"""The build behaves like the last release, apart from declared corrections. Run more with `make compare-releases`."""
+
+import os
+import re
+
+import pytest
+from support.release_comparison.comparison import Result, compare_releases
+from support.release_comparison.installation import BUILD
+from support.release_comparison.sequences import AREAS, shorten
+from support.released import LAST_RELEASE
+
+from holdfast.client.upgrade import corrections
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+
+REQUESTED_SEEDS = os.environ.get("HOLDFAST_COMPARE_SEEDS")
+_FIRST, _, _LAST = (REQUESTED_SEEDS or "1").rpartition(":")
+OLDER = os.environ.get("HOLDFAST_COMPARE_OLDER") or LAST_RELEASE
+NEWER = os.environ.get("HOLDFAST_COMPARE_NEWER") or BUILD
+SELECTED_AREAS = os.environ.get("HOLDFAST_COMPARE_AREAS", "").split() or AREAS
+
+
+def assert_no_findings(results: list[Result], seed: int) -> None:
+    if reports := [result.describe() for result in results if result.findings]:
+        advice = "Restore the behavior, or declare it in client/upgrade/corrections."
+        pytest.fail("\n".join([f"SEEDS={seed}:{seed} has differences. {advice}", *reports]), pytrace=False)
+    outcomes = [outcome for result in results for label, outcome in result.older[-1].items() if label.isdigit()]
+    print(len(outcomes), "steps were compared")
+    assert sum(outcome.is_success for outcome in outcomes) > len(outcomes) / 3, "equal errors prove little"
+
+
+@pytest.mark.parametrize("seed", range(int(_FIRST or 1), int(_LAST) + 1))
+def test_every_difference_is_an_addition_or_a_declared_correction(seed: int) -> None:
+    assert set(SELECTED_AREAS) <= set(AREAS), f"the areas are: {' '.join(AREAS)}"
+    applying = corrections.load_corrections() if (OLDER, NEWER) == (corrections.RELEASE, BUILD) else ()
+    declared = [difference for correction in applying for difference in correction.differences]
+    with compare_releases(OLDER, NEWER) as comparison:
+        results = comparison.run(seed, declared, SELECTED_AREAS, list if REQUESTED_SEEDS else shorten)
+    assert_no_findings(results, seed)
+
+
+@pytest.mark.exhaustive
+def test_release_does_not_differ_from_itself() -> None:
+    with compare_releases(LAST_RELEASE, LAST_RELEASE) as comparison:
+        assert_no_findings(comparison.run(2), 2)
+
+
+@pytest.mark.exhaustive
+def test_comparison_finds_the_known_changes_of_0_6_0() -> None:
+    missing = {
+        "a policy no longer withholds a key": r"GET (/secrets|pki/managed/private)/.*has_private_key was false.*WIDER",
+        "a pending certificate can be read": r"holdfast read pki/managed/certificates/.*exit_code was 2, is 0",
+        "a token loses its creator's CIDRs": r"issue.*lookup-self: status was 403, is 200 .WIDER.*127\.0\.0\.2",
+    }
+    with compare_releases("0.5.0", "0.6.0") as comparison:
+        for seed in range(1, 11):
+            results = comparison.run(seed, areas=["pki-managed"] * 8 + ["azure-api", "token-history"] * 3)
+            found = "\n".join(
+                f"{finding} {result.older[0][finding.label].details}"
+                for result in results
+                for finding in result.findings
+            )
+            missing = {change: pattern for change, pattern in missing.items() if not re.search(pattern, found)}
+            print(f"not found after seed {seed}: {list(missing)}")
+            if not missing:
+                break
+    assert not missing

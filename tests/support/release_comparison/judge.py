@@ -1,0 +1,166 @@
+"""Finds the differences between the runs of a sequence, and accepts additions and declared corrections."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from support.release_comparison.fields import HAS_PRIVATE_KEY, Fields
+
+from holdfast.client.upgrade.corrections.declaration import Difference
+
+ABSENT = "<absent>"
+
+_CODES = ("status", "exit_code")
+_SECRET = re.compile(r"(.*_)?(password|bindpass|secret|secret_id|secret_key|private_key|plaintext|token)|SecretString")
+_RESTRICTION = re.compile(r".*(policies|cidrs|cidr_list)|(bound|allowed|disallowed)_.*")
+"""Any change may widen access, since even a policy can deny."""
+_LIMIT = re.compile(r".*(ttl|num_uses|period|lease_duration)")
+"""0 means no limit."""
+_PERMISSION = re.compile(r"allow(ed|_.*)|.*exportable|renewable|orphan|valid|active|" + HAS_PRIVATE_KEY)
+_FORMAT = re.compile(r"-----BEGIN [A-Z0-9 ]+-----|^(?:[a-z]{3,}[.:/]|v\d+:)+")
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outcome:
+    """The result of one request in one run."""
+
+    request: str
+    """What a declaration's pattern must match."""
+    fields: Fields
+    details: str = ""
+    """The parameters and the caller, for the report."""
+    is_write: bool = False
+    is_unknown_route: bool = False
+    is_root: bool = True
+    """Whether the root token sent it."""
+
+    @property
+    def code_field(self) -> str:
+        return next(name for name in _CODES if name in self.fields)
+
+    @property
+    def code(self) -> int:
+        return self.fields[self.code_field][0]
+
+    @property
+    def is_success(self) -> bool:
+        return 200 <= self.code < 400 if self.code_field == "status" else self.code == 0
+
+
+Run = Mapping[str, Outcome]
+"""The outcomes of a sequence in their order, by the label of each step."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Finding:
+    label: str
+    request: str
+    field: str
+    before: str
+    after: str
+    widens_access: bool
+
+    def __str__(self) -> str:
+        suffix = " (WIDER ACCESS)" if self.widens_access else ""
+        return f"step {self.label}: {self.request}: {self.field} was {self.before:.300}, is {self.after:.300}{suffix}"
+
+
+def find_undeclared(
+    older: Sequence[Run], newer: Sequence[Run], declared: Sequence[Difference], *, vault_mode: bool
+) -> list[Finding]:
+    """Return what distinguishes every run of the newer release from every run of the older, and is not accepted."""
+    findings = []
+    for label in older[0]:
+        if not all(label in run for run in (*older, *newer)):
+            continue  # it uses a token that was not issued, which is the finding
+        before = [run[label] for run in older]
+        after = [run[label] for run in newer]
+        findings += _compare(label, before, after)
+        if before[-1].is_write and {one.is_success for one in before}.isdisjoint(one.is_success for one in after):
+            break  # the stored data differs from here on
+    in_mode = [difference for difference in declared if difference.vault_mode in (None, vault_mode)]
+    return [finding for finding in findings if not any(_accepts(difference, finding) for difference in in_mode)]
+
+
+def _accepts(difference: Difference, finding: Finding) -> bool:
+    if finding.widens_access and not difference.wider_access:
+        return False
+    names = ("request", "field", "before", "after")
+    return all(re.fullmatch(getattr(difference, name), getattr(finding, name), re.DOTALL) for name in names)
+
+
+def _compare(label: str, older: Sequence[Outcome], newer: Sequence[Outcome]) -> Iterator[Finding]:
+    """Describe the latest runs, so that another run replaces one that had a timeout."""
+    old = older[-1]
+    new = newer[-1]
+    if {one.is_success for one in older}.isdisjoint(one.is_success for one in newer):
+        names = [old.code_field, HAS_PRIVATE_KEY] if new.is_success else [old.code_field]
+    else:
+        names = sorted({*old.fields, *new.fields})
+    for name in names:
+        before = [one.fields.get(name, ()) for one in older]
+        after = [one.fields.get(name, ()) for one in newer]
+        if not _differs(name, before, after):
+            continue
+        is_wider = _admits_more(old, new) if name in _CODES else _grants_more(old.request, name, before[-1], after[-1])
+        if is_wider or (before[-1] and not old.is_unknown_route):
+            yield Finding(
+                label=label,
+                request=old.request,
+                field=name,
+                before=_show(before[-1]),
+                after=_show(after[-1]),
+                widens_access=is_wider,
+            )
+
+
+def _differs(name: str, before: Sequence[tuple[Any, ...]], after: Sequence[tuple[Any, ...]]) -> bool:
+    is_random = name not in _CODES and len(set(map(repr, before))) > 1
+    describe = _shape if is_random else repr
+    return set(map(describe, before)).isdisjoint(map(describe, after))
+
+
+def _shape(value: Any) -> str:
+    """Return what is not random in a random value."""
+    if isinstance(value, list | tuple):
+        return repr(sorted(map(_shape, value)))
+    if value and isinstance(value, str):
+        return "UUID" if _UUID.fullmatch(value) else f"text {_FORMAT.findall(value)}"
+    return repr(value) if isinstance(value, bool | str) else type(value).__name__
+
+
+def _admits_more(old: Outcome, new: Outcome) -> bool:
+    if old.is_unknown_route:
+        return new.is_success and not new.is_root
+    if old.code in (401, 403):
+        return new.code not in (401, 403)
+    return new.is_success and not old.is_success
+
+
+def _grants_more(request: str, path: str, before: tuple[Any, ...], after: tuple[Any, ...]) -> bool:
+    name = path.rpartition(".")[2]
+    if _PERMISSION.fullmatch(name):
+        return bool(before) and after.count(True) > before.count(True)
+    if _SECRET.fullmatch(name):
+        return any(value and isinstance(value, str) for value in after) and not any(before)
+    if "capabilities" in request or name == "capabilities":
+        return bool(_items(after) - _items(before) - {"deny"})
+    if not before:
+        return name.endswith("policies") and any(after)
+    if _RESTRICTION.fullmatch(name):
+        return True
+    if _LIMIT.fullmatch(name) and all(isinstance(value, int) for value in (*before, *after)):
+        return all(before) and (not after or not all(after) or max(after) > max(before))
+    return False
+
+
+def _items(values: tuple[Any, ...]) -> set[str]:
+    return {str(item) for value in values if isinstance(value, list) for item in value}
+
+
+def _show(values: tuple[Any, ...]) -> str:
+    texts = [value if isinstance(value, str) else json.dumps(value) for value in values]
+    return ", ".join(texts) if texts else ABSENT
