@@ -168,12 +168,30 @@ def _encrypt_asymmetric(kind: KeyType, public: bytes, plaintext: bytes, associat
     return ciphertext
 
 
+def _reject_oaep(key: Any, ciphertext: bytes) -> None:
+    """Raise InvalidArgument for an OAEP ciphertext, which PKCS #1 v1.5 would decrypt to random bytes.
+
+    That is OpenSSL's defense against padding oracles. This check reveals nothing about the PKCS #1 padding.
+    """
+    try:
+        key.decrypt(ciphertext, _rsa_padding(b"", ""))
+    except ValueError:
+        return
+    raise InvalidArgument(
+        "the ciphertext has the padding scheme oaep, not pkcs1v15: decrypt it with oaep",
+        field="ciphertext",
+        details=UNSUITABLE_KEY,
+    )
+
+
 def _decrypt_asymmetric(kind: KeyType, secret: bytes, ciphertext: bytes, associated: bytes, padded: str) -> bytes:
     key: Any = private_key(kind, secret)
     try:
         if kind.family is Family.ML_KEM:
             reject_padding(padded)
             return _suite(kind).decrypt(ciphertext, key, associated)
+        if padded == PKCS1:
+            _reject_oaep(key, ciphertext)
         plaintext: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
     except (ValueError, InvalidTag):
         if kind.family is Family.RSA:

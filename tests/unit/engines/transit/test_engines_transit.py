@@ -62,6 +62,18 @@ async def test_keys_auto_rotate_when_due() -> None:
     assert (await node.ask("read", "transit/keys/key-1"))["latest_version"] == 4
 
 
+async def test_repeated_conversion_to_oaep_is_rejected() -> None:
+    node = await transit()
+    await node.ask("update", "transit/keys/k", {"type": "rsa-2048"})
+    original = await node.ask("update", "transit/encrypt/k", {"plaintext": TEXT, "padding_scheme": "pkcs1v15"})
+    conversion = {"ciphertext": original["ciphertext"], "decrypt_padding_scheme": "pkcs1v15"}
+    converted = {"ciphertext": (await node.ask("update", "transit/rewrap/k", conversion))["ciphertext"]}
+    assert (await node.ask("update", "transit/decrypt/k", converted))["plaintext"] == TEXT
+    for route, parameter in (("rewrap", "decrypt_padding_scheme"), ("decrypt", "padding_scheme")):
+        with pytest.raises(InvalidArgument, match="has the padding scheme oaep"):
+            await node.ask("update", f"transit/{route}/k", converted | {parameter: "pkcs1v15"})
+
+
 async def test_misspelled_terraform_parameter_is_accepted() -> None:
     node = await transit()
     await node.ask("update", "transit/keys/a", {"type": "aes256-gcm96", "derived": False, "key_size": 0})
