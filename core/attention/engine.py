@@ -28,6 +28,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind
 from holdfast.core.plugin.context import EntryFilter
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.barrier import Barrier
@@ -175,7 +176,7 @@ class _Page:
         await self._count_work()
         async with aclosing(scan.run(self._txn, after)) as records:
             async for name, items in records:
-                for item in items:
+                async for item in paced(items):
                     if await self._is_visible(scan, item):
                         self.items.append(await self._to_response(scan, item))
                 await self._count_work()

@@ -7,10 +7,10 @@ The same checks feed `sys/attention` and the gauges.
 from __future__ import annotations
 
 import enum
-from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Callable, Iterable, Mapping
+from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, TypeVar
+from typing import TypeVar
 
 from holdfast.core.plugin.candidate_index import CandidateIndex
 from holdfast.core.plugin.contract import StorageView
@@ -102,8 +102,6 @@ class AttentionContext:
     default_ttl_s: int = 0
     max_ttl_s: int = 0
     """The TTLs that apply to the mount, whether they are its own or the system's."""
-    cache: dict[Hashable, Any] = field(default_factory=dict, compare=False, repr=False)
-    """What the checks of a mount's records share, for one page of the report or one survey."""
 
     def check_expiry(self, subject: Subject, expires: datetime | None, detail: str = "") -> list[Item]:
         """Return an item if the object has expired or expires soon."""

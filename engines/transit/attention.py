@@ -14,10 +14,8 @@ from holdfast.engines.transit.name_conflicts import inspect_deleted
 
 
 async def _inspect_live(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
-    """Report a key's rotation, expiry and duplicates and, in an Azure vault, a record that is nearly full."""
+    """Report a key's rotation and expiry and, in an Azure vault, a record that is nearly full."""
     async for item in inspect_key(context, view, name):
-        yield item
-    async for item in inspect_duplicates(context, view, name):
         yield item
     used = len(await view.get(f"{store.KEYS}/{name}") or b"") / store.KEY_BYTES_MAX
     if used >= 0.8 and (await rules(view)).azure_vault:
@@ -25,4 +23,8 @@ async def _inspect_live(context: AttentionContext, view: StorageView, name: str)
         yield Item(Subject.listed(Kind.KEY, f"keys/{name}"), Reason.NEAR_LIMIT, detail=detail)
 
 
-CHECKS = (RecordCheck(f"{store.KEYS}/", _inspect_live), RecordCheck(f"{store.DELETED}/", inspect_deleted))
+CHECKS = (
+    RecordCheck(f"{store.KEYS}/", _inspect_live),
+    RecordCheck(f"{store.DELETED}/", inspect_deleted),
+    RecordCheck("", inspect_duplicates),
+)

@@ -27,7 +27,8 @@ def find_duplicate_keys(survey: Survey) -> Findings:
         if others := sorted(set().union(*holders.values()) - {path}):
             numbers = format_ranges(number for number, paths in holders.items() if len(paths) > 1)
             more = f" and {len(others) - _NAMED_MAX} more" if len(others) > _NAMED_MAX else ""
-            yield f"{path}: version {numbers}, shared with {', '.join(others[:_NAMED_MAX])}{more}"
+            names = [other + (" (imported)" if keys[other]["imported_key"] else "") for other in others[:_NAMED_MAX]]
+            yield f"{path}: version {numbers}, shared with {', '.join(names)}{more}"
 
 
 def find_rotated_keys(survey: Survey) -> Findings:
@@ -37,6 +38,10 @@ def find_rotated_keys(survey: Survey) -> Findings:
             yield f"{path}: version {format_ranges(numbers)}"
         elif key["auto_rotate_period"]:
             yield f"{path}: if it rotates before the upgrade"
+    for mount in survey.mounts("transit"):
+        for name, key in survey.read(f"{mount.path}deleted/").get("key_info", {}).items():
+            if key["type"].startswith("rsa-") and key["latest_version"] > 1:
+                yield f"{mount.path}deleted/{name}"
 
 
 def _read_rsa_keys(survey: Survey) -> Iterator[tuple[str, dict[str, Any]]]:
@@ -51,7 +56,7 @@ CORRECTIONS = (
         area="duplicate RSA keys",
         change="RSA transit keys that rotate automatically at the same time no longer get the same private key."
         " Existing duplicates keep working, and `operator attention` lists them",
-        action="After the upgrade, [rotate, rewrap and retire them](duplicate-keys.md)",
+        action="After the upgrade, [replace these versions](duplicate-keys.md), unless they are deliberate copies",
         reason="security",
         check=find_duplicate_keys,
     ),
@@ -61,5 +66,13 @@ CORRECTIONS = (
         action="Unless the key never rotated automatically, [treat it as a duplicate](duplicate-keys.md)",
         reason="security",
         check=find_rotated_keys,
+    ),
+    Correction(
+        area="RSA padding",
+        change="`decrypt` and `rewrap` with `pkcs1v15` reject an OAEP ciphertext, instead of treating random bytes as"
+        " its plaintext",
+        action="If you repeated a conversion to OAEP, check the converted values",
+        reason="safety",
+        check="your clients and scripts",
     ),
 )

@@ -67,9 +67,14 @@ def test_procedure_finds_and_replaces_the_keys_that_0_6_0_duplicated(tmp_path: P
         ciphertext = holdfast(f"write -field=ciphertext team/transit/encrypt/payments plaintext={CARD}")
         leaked = holdfast.json("read team/transit/export/encryption-key/test")["data"]["keys"]["2"]
         assert decrypt_offline(leaked, ciphertext) == b"card"
+        for _ in range(2):
+            holdfast("write team/transit/versions/removed type=rsa-2048")
+        holdfast("delete team/transit/versions/removed")
         affected = find_affected(holdfast)
         assert affected["duplicate RSA keys"] == [f"{a}: version 2, shared with {b}" for a, b in (KEYS, KEYS[::-1])]
-        assert affected["rotated RSA keys"] == [f"{path}: version 2" for path in KEYS]
+        assert affected["rotated RSA keys"] == [f"{path}: version 2" for path in KEYS] + [
+            "team/transit/deleted/removed"
+        ]
 
         restart(running, None, days_ahead=2)
         assert len(await_public_keys(holdfast, "3")) == 2
@@ -86,7 +91,8 @@ def test_procedure_finds_and_replaces_the_keys_that_0_6_0_duplicated(tmp_path: P
         shell = PageShell(tmp_path, "", variables)
         assert shell.run(ATTENTION).count("private key of version 2 ") == 2
         assert shell.run(LIST_ROTATED).split() == ["payments", "test"]
-        rewrapped = shell.run(f"KEY=payments\n{ROTATE}{REWRAP}{RETIRE}echo $CIPHERTEXT").split()[-1]
+        rewrapped = shell.run(f"KEY=payments\n{ROTATE}{REWRAP}").split()[-1]
+        shell.run(f"KEY=payments\n{RETIRE}")
         assert holdfast(f"write -field=plaintext team/transit/decrypt/payments ciphertext={rewrapped}") == CARD
         with pytest.raises(ValueError, match="failed"):
             decrypt_offline(leaked, rewrapped)

@@ -1,6 +1,7 @@
 """`sys/attention` names the RSA versions that another key has too."""
 
 import re
+from unittest import mock
 
 import pytest
 from support.cheap_secrets import keys_made_before
@@ -39,11 +40,14 @@ async def reported(node: CoreNode, **more: str) -> dict[str, str]:
     }
 
 
-async def test_equal_versions_are_reported_across_pages(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_equal_versions_are_reported_by_one_comparison_for_all_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await twins()
     assert await reported(node) == BOTH
-    monkeypatch.setattr(engine, "RECORDS_MAX", 3)
-    assert await reported(node) == BOTH
+    for records_max in range(3, 9):
+        monkeypatch.setattr(engine, "RECORDS_MAX", records_max)
+        with mock.patch.object(duplicates, "read_briefly", wraps=duplicates.read_briefly) as read:
+            assert await reported(node) == BOTH
+        assert read.call_count == 3
 
 
 @pytest.mark.parametrize(
@@ -51,16 +55,21 @@ async def test_equal_versions_are_reported_across_pages(monkeypatch: pytest.Monk
     [
         [("update", "keys/a/rotate", {}), ("update", "keys/a/config", {"min_decryption_version": 3})],
         [("update", "versions/a/2", {"enabled": False})],
-        [("delete", "versions/a", {})],
         [("update", "keys/a/config", {"duplicates_dismissed_through": 2})],
     ],
-    ids=["retired", "disabled", "soft-deleted", "dismissed"],
+    ids=["retired", "disabled", "dismissed"],
 )
 async def test_resolving_one_key_does_not_hide_the_other(steps: list) -> None:
     node = await twins()
     for operation, path, data in steps:
         await node.ask(operation, f"transit/{path}", data)
     assert await reported(node) == {"transit/keys/b": "2"}
+
+
+async def test_soft_deleted_key_is_reported_with_the_other() -> None:
+    node = await twins()
+    await node.ask("delete", "transit/versions/a")
+    assert await reported(node) == {"transit/deleted/a": "2", "transit/keys/b": "2"}
 
 
 async def test_dismissal_covers_no_later_version_and_can_be_undone() -> None:
