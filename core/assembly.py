@@ -134,7 +134,7 @@ def build_router(
         async def find_rule_problem(scope: Scope, path: str) -> str:
             return await find_problem(transaction(), scope, path, router.patterns)
 
-        unmounter = Unmounter(engines, guards.check_side_effects, guards.secondaries_need, guards.role)
+        unmounter = Unmounter(engines, plugins.methods, guards.check_side_effects, guards.secondaries_need, guards.role)
         analysis = Services(policies, batch, search, router.find, router.mounted)
         return [
             *system_mounts(engines, plugins.methods, batch, unmounter),

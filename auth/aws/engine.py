@@ -126,6 +126,7 @@ class AwsMethod:
     kind = "auth"
 
     attention = (ROTATION.attention(),)
+    pending_deletions = ROTATION.pending_deletions()
     external_state = ROTATION.external_state("access_key", "secret_key")
     period_s = 60.0
 

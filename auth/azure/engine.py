@@ -117,6 +117,7 @@ class AzureMethod:
     kind = "auth"
 
     attention = CHECKS
+    pending_deletions = ROTATION.pending_deletions()
     external_state = ROTATION.external_state(
         "client_secret", "client_secret_key_id", "client_secret_expires", account=lambda config: config.client_id
     )

@@ -153,6 +153,7 @@ class GcpMethod:
     kind = "auth"
 
     attention = (ROTATION.attention(),)
+    pending_deletions = ROTATION.pending_deletions()
     external_state = ROTATION.external_state(
         "credentials", account=lambda config: config.credentials.client_email if config.credentials else ""
     )

@@ -1,7 +1,8 @@
 """Revokes the leases of mounts within the request that removes them.
 
 Credentials in external systems are revoked first. If one fails, the mounts stay, so that an operator can still correct
-their connections. A second pass, after the removal, revokes the other leases and those that were issued meanwhile.
+their connections. The same holds for the deletions that plugins have queued (`deletions.py`).
+A second pass, after the removal, revokes the other leases and those that were issued meanwhile.
 Performance secondaries revoke their own leases when they see the removal, and a primary waits for their reports.
 A secondary waits until the primary has deleted the mounts' records.
 """
@@ -16,19 +17,22 @@ from functools import partial
 
 from holdfast.core.imports.state import is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
+from holdfast.core.leases.deletions import Deletion, DeletionQueue, find_deletions, finish_deletions, unfinished_error
 from holdfast.core.leases.engine_calls import LeaseHooks
 from holdfast.core.leases.prefixes import ids_of_mount
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.tombstones import Tombstone
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable, find_mount_table
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine, HandlerContext, Response
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.pending_deletions import DeletionContext
 from holdfast.proto.errors import Inconsistent
 from holdfast.storage.transaction import Transaction
 
@@ -53,12 +57,14 @@ class Unmounter:
     def __init__(
         self,
         engines: Mapping[str, Engine],
+        methods: Mapping[str, Engine],
         check_side_effects: Callable[[], None],
         secondaries_need: SecondariesNeed,
         role: Callable[[], ClusterRole],
     ) -> None:
         self._secondaries_need = secondaries_need
         self._engines = hooks_by_type(engines)
+        self._plugins = {Kind.SECRET: self._engines, Kind.AUTH: hooks_by_type(methods)}
         self._check_side_effects = check_side_effects
         self._role = role
 
@@ -70,11 +76,20 @@ class Unmounter:
         return Response(follow_up=partial(self._confirm, ctx, _build_tombstone(path, (), pending), _deadline()))
 
     async def remove(
-        self, ctx: HandlerContext, txn: Transaction, path: str, contents: MountTable, remove: Remove
+        self,
+        ctx: HandlerContext,
+        txn: Transaction,
+        scope: Scope,
+        path: str,
+        contents: MountTable,
+        remove: Remove,
+        *,
+        abandon_deletions: bool = False,
     ) -> Response:
         """Return the response to a request that removes a mount or a namespace.
 
-        path: as in `Tombstone`. contents: its mounts. remove: called in this transaction or a later one.
+        path: as in `Tombstone`. contents: its mounts, in `scope`. remove: called in this transaction or a later one.
+        abandon_deletions: a queued deletion that fails causes only a warning.
         """
         hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
         mounts = contents.mounts.values()
@@ -85,6 +100,8 @@ class Unmounter:
         disabled = await tombstones.load_all(txn, contents.dropping)
         tombstone = _build_tombstone(path, awaited, disabled)
         removal = _Removal(ctx, hooks, _deadline())
+        queues = self._deletion_queues(scope, contents)
+        deletions = await find_deletions(queues, txn)
 
         async def write_removal(txn: Transaction) -> None:
             if (prefix := await remove(txn)) and tombstone.mounts:
@@ -94,23 +111,41 @@ class Unmounter:
             warnings = await removal.revoke_rest([*awaited, *internal], commit)
             return *warnings, *await self._confirm(ctx, tombstone, removal.deadline, commit)
 
-        if not (external or disabled or self._awaits_secondaries(tombstone, sys.maxsize)):
+        if not (external or deletions or disabled or self._awaits_secondaries(tombstone, sys.maxsize)):
             await write_removal(txn)
             # The primary commits a secondary's removal, and cannot check that the secondary still has no leases.
             may_have_leases = leased or (awaited and self._role().primary is not None)
             return Response(follow_up=after_removal if may_have_leases else None)
         if not await is_activated(txn):
             await remove(txn)
-            return Response(warnings=(_HELD,))
-        if external:
+            return Response(warnings=(_HELD, *_abandoned(deletions)))
+        if external or deletions:
             self._check_side_effects()
+
+        async def remove_if_finished(problems: dict[str, str], txn: Transaction) -> Sequence[str]:
+            remaining = await find_deletions(queues, txn)
+            if remaining and not abandon_deletions:
+                raise unfinished_error(remaining, problems)
+            await write_removal(txn)
+            return _abandoned(remaining)
 
         async def finish(commit: Commit) -> Sequence[str]:
             await removal.revoke_first(external, commit)
-            await commit(write_removal)
-            return await after_removal(commit)
+            problems: dict[str, str] = {}
+            if external or deletions:  # a revocation can queue a deletion
+                context = DeletionContext(now=ctx.now, vault_mode=ctx.vault_mode)
+                problems = await finish_deletions(queues, context, removal.deadline, commit)
+            warnings = await commit(partial(remove_if_finished, problems))
+            return *warnings, *await after_removal(commit)
 
         return Response(follow_up=finish)
+
+    def _deletion_queues(self, scope: Scope, contents: MountTable) -> list[DeletionQueue]:
+        return [
+            DeletionQueue(scope=scope, path=path, mount=mount, hook=hook)
+            for path, mount in contents.mounts.items()
+            if (hook := self._plugins[mount.kind].get(mount.type, NO_HOOKS).pending_deletions) is not None
+        ]
 
     async def _confirm(
         self, ctx: HandlerContext, tombstone: Tombstone, deadline: float, commit: Commit
@@ -138,6 +173,10 @@ class Unmounter:
 
     def _awaits_secondaries(self, tombstone: Tombstone, removed_at: int) -> bool:
         return tombstone.is_replicated and self._secondaries_need(tombstone.mounts, removed_at)
+
+
+def _abandoned(deletions: Sequence[Deletion]) -> list[str]:
+    return [f"not deleted in the external system: {deletion}" for deletion in deletions]
 
 
 async def _is_retained(ctx: HandlerContext, txn: Transaction, tombstone: Tombstone) -> bool:

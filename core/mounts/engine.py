@@ -130,6 +130,11 @@ _IMPORT: Mapping[str, Field] = {
         "Accessor of the mount.", required=True, pattern="[A-Za-z0-9_-]{1,128}", rule="letters, digits, '_' and '-'"
     ),
 }
+_REMOVAL = {
+    "abandon_deletions": Boolean(
+        "Disable the mount even if accounts or keys that it has queued for deletion remain. Warnings name them."
+    )
+}
 _MOUNT = {"path": "Path of the mount. Append /tune for its settings."}
 _PLUGIN_FIELDS = {
     "deprecation_status": "supported",
@@ -200,7 +205,7 @@ class MountsEngine:
                     Operation.READ: OperationSpec(_read, "Read a mount or its tuning settings."),
                     Operation.UPDATE: OperationSpec(self._write, "Enable or tune a secrets engine.", _WRITE),
                     Operation.DELETE: OperationSpec(
-                        self._disable, "Disable a secrets engine and permanently delete its data."
+                        self._disable, "Disable a secrets engine and permanently delete its data.", _REMOVAL
                     ),
                 },
                 "A secrets engine mount, or its settings with /tune.",
@@ -216,7 +221,9 @@ class MountsEngine:
                 {
                     Operation.READ: OperationSpec(_read, "Read an auth method or its tuning settings."),
                     Operation.UPDATE: OperationSpec(self._write, "Enable or tune an auth method.", _WRITE),
-                    Operation.DELETE: OperationSpec(self._disable, "Disable an auth method and revoke its tokens."),
+                    Operation.DELETE: OperationSpec(
+                        self._disable, "Disable an auth method and revoke its tokens.", _REMOVAL
+                    ),
                 },
                 "An auth method mount, or its settings with /tune.",
                 captures=_MOUNT,
@@ -532,7 +539,15 @@ async def _disable(unmounter: Unmounter | None, ctx: HandlerContext, view: Stora
         _drop(txn.view(ctx.scope.shared()), current, ctx.scope, mount)
         return mount.records(ctx.scope)
 
-    return await unmounter.remove(ctx, transaction_of(view), ctx.scope.path + path, MountTable({path: mount}), remove)
+    return await unmounter.remove(
+        ctx,
+        transaction_of(view),
+        ctx.scope,
+        ctx.scope.path + path,
+        MountTable({path: mount}),
+        remove,
+        abandon_deletions=bool(ctx.data["abandon_deletions"]),
+    )
 
 
 def _drop(view: StorageView, table: MountTable, scope: Scope, mount: Mount) -> None:

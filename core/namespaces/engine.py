@@ -310,7 +310,7 @@ async def _delete(unmounter: Unmounter, ctx: HandlerContext, tree: StorageView) 
     mount_table = None
     with suppress(BadRecord):  # an unreadable table must not prevent the deletion
         mount_table = await find_mount_table(txn, scope)
-    return await unmounter.remove(ctx, txn, path, mount_table or MountTable({}), partial(_drop, scope))
+    return await unmounter.remove(ctx, txn, scope, path, mount_table or MountTable({}), partial(_drop, scope))
 
 
 async def _drop(scope: Scope, txn: Transaction) -> str | None:

@@ -17,6 +17,7 @@ from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.inventory import NO_INVENTORY, Inventory
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
+from holdfast.core.plugin.pending_deletions import PendingDeletions
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.restrictions import Restriction
@@ -77,6 +78,8 @@ class Hooks:
     """See `external_state.py`."""
     inventory: Inventory = NO_INVENTORY
     """See `inventory.py`."""
+    pending_deletions: PendingDeletions | None = None
+    """See `pending_deletions.py`."""
     connection_probe: Probe | None = None
     """See `probes.py`."""
     deferrable_folder: str = ""
@@ -97,6 +100,8 @@ def resolve_hooks(engine: Engine) -> Hooks:
         declared.pop("external_state", None)
     if not isinstance(declared.get("inventory"), Inventory):
         declared.pop("inventory", None)
+    if not isinstance(declared.get("pending_deletions"), PendingDeletions):
+        declared.pop("pending_deletions", None)
     declared["revokes_in_view"] = declared.get("revokes_in_view") is True
     declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
     return Hooks(**declared)

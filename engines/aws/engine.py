@@ -52,6 +52,7 @@ from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffec
 from holdfast.core.plugin.times import go_duration
 from holdfast.engines.aws.attention import CHECKS
 from holdfast.engines.aws.client import AwsClient, StsRequest
+from holdfast.engines.aws.deletions import declare_deletions
 from holdfast.engines.aws.external_state import ROOT_KEY, find_server
 from holdfast.engines.aws.records import (
     ASSUMED,
@@ -145,6 +146,7 @@ class AwsEngine:
         self._static = StaticRoles(self._cloud, self._threads)
         self.external_state = ExternalState(rotated=(ROOT_KEY, self._static.rotated_records), find_server=find_server)
         self.attention = (self._static.attention, *CHECKS)
+        self.pending_deletions = declare_deletions(self._cloud, self._threads, self._root)
 
     def paths(self) -> Sequence[PathSpec]:
         role = self._roles.captures

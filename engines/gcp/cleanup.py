@@ -6,84 +6,144 @@ propagated. Roles that a stored static account names are never revoked.
 
 from __future__ import annotations
 
+from collections import deque
+from collections.abc import Mapping
 from functools import partial
+from typing import NamedTuple
+
+import msgspec
 
 from holdfast.core.plugin import StorageView, legacy_markers
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.helpers.due_index import AGAIN_S, succeeds
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, due_at, succeeds
+from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.pending_deletions import DeletionContext
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.records import find
+from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, Threads, attempt_all
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
+from holdfast.engines.gcp.keys import fingerprint
 from holdfast.engines.gcp.records import (
+    CONFIG,
     DOOMED,
     STATIC,
     Account,
     PendingDeletion,
     load_config,
-    schedule_deletion,
 )
+from holdfast.proto.errors import FailedPrecondition
+
+_REMEMBERED_MAX = 1000
 
 
 class Cleanup:
-    """The periodic task that deletes the service accounts, keys and IAM bindings scheduled for deletion."""
+    """Deletes the service accounts, keys and IAM bindings scheduled for deletion: when due, or before an unmount."""
 
     def __init__(self, google: GoogleClient, threads: Threads) -> None:
         self._google = google
         self._threads = threads
+        self._confirmed = deque[tuple[str, str, float]](maxlen=_REMEMBERED_MAX)
+        """The recent deletions whose account or key Google has deleted, so that a repetition need not wait for it."""
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Perform one deletion, and schedule it again if it may be incomplete."""
-        deletion, now = await find(view, f"{DOOMED}/{name}", PendingDeletion), context.now.timestamp()
+        deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
         if deletion is None:
             return
+
+        async def remove() -> None:
+            now = context.now.timestamp()
+            api_context = (await load_config(view, allows_node=True)).api_context(context.now)
+            outcome = await self._attempt(api_context, view, name, deletion)
+            if outcome.is_held_by_write or (not outcome.was_found and now < deletion.search_until):
+                view.put(due_at(now + AGAIN_S, DOOMED, name), b"")
+            else:
+                view.delete(f"{DOOMED}/{name}")
+
+        await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed")
+
+    async def finish(self, context: DeletionContext, view: StorageView, name: str) -> None:
+        """Implement `PendingDeletions.finish`."""
+        deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
+        if deletion is None:
+            return
+        context.check_write_ended(deletion.writing_until)
+        config = await load_config(view, allows_node=True)
+        if config.previous is not None and deletion.key == fingerprint(config.previous.private_key):
+            config = msgspec.structs.replace(config, previous=None)  # so it is deleted only once its successor works
+            save(view, CONFIG, config)
+        outcome = await self._attempt(config.api_context(context.now), view, name, deletion)
+        if outcome.is_held_by_write:
+            raise FailedPrecondition("a write of a static account may still need these roles: wait a minute")
+        if not outcome.was_found:
+            context.check_absence_is_final(deletion.search_until)
+        view.delete(f"{DOOMED}/{name}")
+
+    async def _attempt(
+        self, api_context: ApiContext, view: StorageView, name: str, deletion: PendingDeletion
+    ) -> _Outcome:
+        """Delete the account or key, and revoke the IAM bindings that are not in use.
+
+        Those in use are granted again, because an earlier attempt at this deletion may have revoked them while a
+        concurrent write of a static account was granting them.
+        """
         with view.listings(checked=True):  # repeats the step if a write of a static account begins meanwhile
-            stored, being_written = await _bindings_in_use(view, deletion, now)
+            stored, being_written = await _bindings_in_use(view, deletion, api_context.now.timestamp())
         unused = bindings.subtract(deletion.bindings, stored)
         revoked = bindings.subtract(unused, being_written)
         retained = bindings.subtract(deletion.bindings, unused)
-        found = False
-
-        async def remove() -> None:
-            nonlocal found
-            api_context = (await load_config(view, allows_node=True)).api_context(context.now)
-            found = await self._threads(
-                self._remove, api_context, deletion, revoked, retained, Deadline(SIDE_EFFECT_S / 2)
-            )
-
-        if not await succeeds(remove(), context, view, DOOMED, name, failure="removal_failed"):
-            return
-        if revoked != unused or (not found and now < deletion.search_until):
-            schedule_deletion(view, name, deletion, now + AGAIN_S)
-        else:
-            view.delete(f"{DOOMED}/{name}")
-
-    def _remove(
-        self, api_context: ApiContext, deletion: PendingDeletion, revoked: str, retained: str, until: Deadline
-    ) -> bool:
-        """Delete the account or key, revoke the `revoked` IAM bindings, and return whether the account or key was
-        found.
-
-        retained: the bindings that must survive. They are granted again, because an earlier attempt at this deletion
-            may have revoked them while a concurrent write of a static account was granting them.
-        """
-        google, email, found = self._google, deletion.email, list[bool]()
+        until = Deadline(SIDE_EFFECT_S / 2)
+        identity = name, deletion.email, deletion.search_until
 
         def delete() -> None:
-            if deletion.whole:
-                found.append(google.remove_account(api_context, email, until))
-            elif deletion.key:
-                found.append(google.remove_key(api_context, email, deletion.key, deletion.key_id, until))
+            if self._delete(api_context, deletion, until):
+                self._confirmed.append(identity)
 
-        attempt_all(
-            (
-                delete,
-                partial(google.bind, api_context, email, bindings.read(revoked), until, given=False),
-                partial(google.bind, api_context, email, bindings.read(retained), until),
-            )
+        bind = partial(self._google.bind, api_context, deletion.email)
+        steps = (
+            delete,
+            partial(bind, bindings.read(revoked), until, given=False),
+            partial(bind, bindings.read(retained), until),
         )
-        return all(found)
+        await self._threads(attempt_all, steps)
+        return _Outcome(was_found=identity in self._confirmed.copy(), is_held_by_write=revoked != unused)
+
+    def _delete(self, api_context: ApiContext, deletion: PendingDeletion, until: Deadline) -> bool:
+        """Delete the account or key, if the deletion has one. Return False if Google does not find it."""
+        if deletion.whole:
+            return self._google.remove_account(api_context, deletion.email, until)
+        if deletion.key:
+            return self._google.remove_key(api_context, deletion.email, deletion.key, deletion.key_id, until)
+        return True
+
+
+class _Outcome(NamedTuple):
+    was_found: bool
+    is_held_by_write: bool
+    """Whether bindings remain because a write in progress names them."""
+
+
+async def describe_deletions(view: StorageView) -> Mapping[str, str]:
+    """Implement `PendingDeletions.find`."""
+    descriptions = {}
+    async for name in scan(view, DOOMED):
+        try:
+            if (deletion := await find(view, f"{DOOMED}/{name}", PendingDeletion)) is not None:
+                descriptions[name] = _describe(deletion)
+        except BadRecord:
+            descriptions[name] = "the object of an unreadable record"
+    return descriptions
+
+
+def _describe(deletion: PendingDeletion) -> str:
+    if deletion.whole:
+        return f"the service account {deletion.email}"
+    parts = sorted({role for roles in bindings.read(deletion.bindings).values() for role in roles})
+    if deletion.key:
+        parts.append(f"the key {deletion.key_id}" if deletion.key_id else "a key")
+    return f"{', '.join(parts) or 'the bindings'} of {deletion.email}"
 
 
 async def _bindings_in_use(view: StorageView, deletion: PendingDeletion, now: float) -> tuple[str, str]:

@@ -183,7 +183,7 @@ class CredentialIssuer:
         found = await self._threads.undo(self._google.remove_key, auth, email, public, key_id)
         view.delete(f"{KEY_IDS}/{public}")
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
-        if not found and now < consistent_at:
+        if not found and now < consistent_at and not await _is_former_roleset_account(view, context.path, email):
             deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=consistent_at)
             schedule_deletion(view, f"key-{public}", deletion, now)
 
@@ -200,6 +200,14 @@ async def _find_account(view: StorageView, path: str) -> Account | None:
     """Return the account of a key that was issued at key/NAME, roleset/NAME/key or static-account/NAME/key."""
     folder, _, rest = path.partition("/")
     return await find(view, f"{STATIC if folder == STATIC else ROLESETS}/{rest.partition('/')[0]}", Account)
+
+
+async def _is_former_roleset_account(view: StorageView, path: str, email: str) -> bool:
+    """Return whether a key's roleset was deleted or rotated. The deletion of its account then covers the key."""
+    if not path.startswith((f"{ROLESETS}/", "key/")):
+        return False
+    account = await _find_account(view, path)
+    return account is None or account.email != email
 
 
 def _digest(bindings_text: str) -> str:

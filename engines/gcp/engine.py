@@ -34,13 +34,14 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
+from holdfast.core.plugin.pending_deletions import PendingDeletions
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import ROTATION_FIELDS, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.attention import CHECKS
-from holdfast.engines.gcp.cleanup import Cleanup
+from holdfast.engines.gcp.cleanup import Cleanup, describe_deletions
 from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
 from holdfast.engines.gcp.external_state import EXTERNAL_STATE
@@ -143,6 +144,7 @@ class GcpEngine:
         self._threads = Threads()
         self._secrets = CredentialIssuer(self._google, self._threads, make_key)
         self._cleanup = Cleanup(self._google, self._threads)
+        self.pending_deletions = PendingDeletions(find=describe_deletions, finish=self._cleanup.finish)
         self._accounts = [
             Accounts(folder, self._google, self._threads, self._secrets, make_key) for folder in (ROLESETS, STATIC)
         ]
@@ -237,7 +239,12 @@ class GcpEngine:
         due = schedule_deletion(
             view,
             intent,
-            PendingDeletion(email=email, key=fingerprint(private_key), search_until=now + CONSISTENT_AFTER_S),
+            PendingDeletion(
+                email=email,
+                key=fingerprint(private_key),
+                search_until=now + CONSISTENT_AFTER_S,
+                writing_until=now + LATE_S,
+            ),
             now + LATE_S,
         )
         key_id = ""

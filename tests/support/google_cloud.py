@@ -59,6 +59,8 @@ class GoogleCloud:
     slow_to_know: int = 0
     slow_keys: int = 0
     stale_keys: int = 0
+    outage: str = ""
+    """The paths that begin with this get status 503."""
     certificates: dict[str, str] = field(default_factory=dict)
     unknown: dict[str, int] = field(default_factory=dict)
     lock: threading.RLock = field(default_factory=threading.RLock)
@@ -82,6 +84,8 @@ class GoogleCloud:
 
     def answer(self, method: str, path: str, query: dict[str, list[str]], body: Any, token: str) -> tuple[int, Any]:
         """Return the status and the JSON body for a request."""
+        if self.outage and path.startswith(self.outage):
+            return 503, {"error": {"status": "UNAVAILABLE"}}
         if path == "/token":
             return self._token(body)
         if self.who(token) is None:

@@ -177,6 +177,26 @@ async def test_root_rotation_deletes_previous_key(aws: MotoServer, root: dict[st
     await rig.jobs.expire_leases()
 
 
+async def test_unmount_deletes_the_previous_root_key(aws: MotoServer, root: dict[str, Any]) -> None:
+    node = await started(root)
+    new_key = (await node.ask("update", "aws/config/rotate-root"))["access_key"]
+    await node.ask("delete", "sys/mounts/aws")
+    assert keys(aws, "engine") == [new_key]
+
+
+async def test_unmount_waits_for_a_revoked_user_that_appears_late(aws: MotoServer, root: dict[str, Any]) -> None:
+    node = await started(root, web=FULL)
+    before = users(aws)
+    await node.ask("read", "aws/creds/web")
+    (user,) = users(aws) - before
+    aws.client("iam").update_user(UserName=user, NewUserName="unpropagated")
+    with pytest.raises(FailedPrecondition, match=f"nothing was removed.*{user}"):
+        await node.ask("delete", "sys/mounts/aws")
+    aws.client("iam").update_user(UserName="unpropagated", NewUserName=user)
+    await node.ask("delete", "sys/mounts/aws")
+    assert users(aws) == before
+
+
 async def test_unstored_access_key_is_deleted(
     aws: MotoServer, root: dict[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:

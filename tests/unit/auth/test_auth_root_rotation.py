@@ -157,3 +157,23 @@ async def test_a_key_that_an_operator_has_written_again_is_not_deleted(provider:
     await node.ask("update", *provider.config(kind))
     await run_periodic(node, kind)
     assert "old" in provider.keys
+
+
+@pytest.mark.parametrize("kind", METHODS)
+async def test_disabling_the_method_first_deletes_the_previous_key(provider: Provider, kind: str) -> None:
+    node = await configured(provider, kind)
+    await rotate(node, kind)
+    provider.unpropagated = {"new"}
+    with pytest.raises(FailedPrecondition, match="nothing was removed"):
+        await node.ask("delete", f"sys/auth/{kind}")
+    provider.unpropagated = set()
+    await node.ask("delete", f"sys/auth/{kind}")
+    assert provider.keys == {"new"}
+
+
+async def test_disabling_the_method_keeps_a_previous_key_that_was_configured_again(provider: Provider) -> None:
+    node = await configured(provider, "gcp")
+    await rotate(node, "gcp")
+    await node.ask("update", *provider.config("gcp"))
+    await node.ask("delete", "sys/auth/gcp")
+    assert provider.keys == {"old", "new"}

@@ -21,6 +21,7 @@ from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordC
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords, adopt_fields
+from holdfast.core.plugin.pending_deletions import DeletionContext, PendingDeletions
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.plugin.side_effects import (
@@ -103,6 +104,18 @@ class KeyRotation(Generic[C]):
         )
         return ExternalState(rotated=(key,))
 
+    def pending_deletions(self) -> PendingDeletions:
+        """Return the hook that deletes the previous key before the auth method is disabled."""
+
+        async def find_retired(view: StorageView) -> Mapping[str, str]:
+            return {} if await view.get(_PATH) is None else {_PATH: "the key that rotate-root has replaced"}
+
+        async def finish(context: DeletionContext, view: StorageView, _name: str) -> None:
+            if (retired := await find(view, _PATH, _Retired)) is not None:
+                await self._delete_now(view, retired, context.now)
+
+        return PendingDeletions(find=find_retired, finish=finish)
+
     async def _rotate(self, ctx: HandlerContext, view: StorageView) -> Response:
         config, retired = await find(view, self.path, self.kind), await find(view, _PATH, _Retired)
         if config is None or not self.key_id(config):
@@ -139,10 +152,8 @@ class KeyRotation(Generic[C]):
         retired = await find(view, _PATH, _Retired)
         if retired is None or context.now.timestamp() < retired.due:
             return
-        config = await find(view, self.path, self.kind)
         try:
-            if config is not None and self.key_id(config) == retired.successor:
-                await self._threads(self.delete, config, retired.key_id, context.now, Deadline(SIDE_EFFECT_S / 2))
+            await self._delete_now(view, retired, context.now)
         except Fatal:
             raise
         except (HoldfastError, NothingDone) as error:
@@ -150,5 +161,9 @@ class KeyRotation(Generic[C]):
             log.warning("root_rotation_failed", problem=problem)
             if problem != retired.problem:
                 save(view, _PATH, msgspec.structs.replace(retired, problem=problem))
-        else:
-            view.delete(_PATH)
+
+    async def _delete_now(self, view: StorageView, retired: _Retired, now: datetime) -> None:
+        config = await find(view, self.path, self.kind)
+        if config is not None and self.key_id(config) == retired.successor:
+            await self._threads(self.delete, config, retired.key_id, now, Deadline(SIDE_EFFECT_S / 2))
+        view.delete(_PATH)

@@ -1,0 +1,152 @@
+"""What the GCP engine has reported as deleted is gone at Google before its mount is."""
+
+import asyncio
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from support.core_node import CoreNode
+from support.google_cloud import GoogleCloud, google_cloud
+from support.node.engines import mounted_node, restart_node
+from support.samples.gcp import BINDINGS, ENGINE
+
+from holdfast.core.plugin.side_effects import LATE_S
+from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.gcp.records import CONSISTENT_AFTER_S
+from holdfast.proto.errors import FailedPrecondition, NotFound
+
+APP = "app@shop.iam.gserviceaccount.com"
+MOUNT = "team/sys/mounts/gcp"
+REMOVALS = (MOUNT, "sys/namespaces/team")
+ROLESET = {"project": "shop", "bindings": BINDINGS, "secret_type": "service_account_key"}
+
+
+@pytest.fixture
+def cloud() -> Iterator[GoogleCloud]:
+    with google_cloud() as cloud:
+        cloud.accounts[APP] = {}
+        yield cloud
+
+
+async def node_with_accounts(cloud: GoogleCloud) -> CoreNode:
+    node = await mounted_node(GcpEngine(), {})
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", MOUNT, {"type": "gcp"})
+    await node.ask("update", "team/gcp/config", cloud.config())
+    await node.ask("update", "team/gcp/roleset/ci", ROLESET)
+    await node.ask("update", "team/gcp/static-account/app", {"service_account_email": APP, "bindings": BINDINGS})
+    return node
+
+
+async def delete_accounts(node: CoreNode) -> None:
+    await node.ask("delete", "team/gcp/roleset/ci")
+    await node.ask("delete", "team/gcp/static-account/app")
+
+
+def assert_nothing_is_left(cloud: GoogleCloud) -> None:
+    assert cloud.accounts.keys() == {ENGINE, APP}
+    assert cloud.accounts[APP] == {}
+    assert cloud.policies["shop"]["bindings"] == []
+
+
+@pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
+@pytest.mark.parametrize("path", REMOVALS)
+async def test_removal_finishes_the_queued_deletions(cloud: GoogleCloud, path: str) -> None:
+    node = await node_with_accounts(cloud)
+    await delete_accounts(node)
+    node = restart_node(node)
+    await node.ask("delete", path)
+    assert_nothing_is_left(cloud)
+    with pytest.raises(NotFound):
+        await node.ask("read", "team/gcp/config")
+
+
+@pytest.mark.parametrize("outage", ["/", "/cloudresourcemanager"])
+@pytest.mark.parametrize("path", REMOVALS)
+async def test_mount_stays_during_an_outage(cloud: GoogleCloud, path: str, outage: str) -> None:
+    node = await node_with_accounts(cloud)
+    await delete_accounts(node)
+    cloud.outage = outage
+    with pytest.raises(FailedPrecondition, match=r"nothing was removed.*503"):
+        await node.ask("delete", path)
+    cloud.outage = ""
+    await node.ask("delete", path)
+    assert_nothing_is_left(cloud)
+
+
+async def test_abandoned_deletions_are_named(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await delete_accounts(node)
+    cloud.outage = "/"
+    response = await node.respond("delete", MOUNT, {"abandon_deletions": True})
+    assert all(email in str(response.warnings) for email in cloud.accounts.keys() - {ENGINE})
+    assert "gcp/" not in await node.ask("read", "team/sys/mounts")
+
+
+async def test_accounts_that_were_not_deleted_stay(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    before = cloud.everything()
+    await node.ask("update", "team/gcp/static-account/twin", {"service_account_email": APP, "bindings": BINDINGS})
+    await node.ask("delete", "team/gcp/static-account/twin")
+    await node.ask("delete", MOUNT)
+    assert cloud.everything() == before
+
+
+async def test_previous_root_key_is_deleted(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("update", "team/gcp/config/rotate-root")
+    new_keys = cloud.accounts[ENGINE].keys() - {"first"}
+    await delete_accounts(node)
+    await node.ask("delete", MOUNT)
+    assert cloud.accounts[ENGINE].keys() == new_keys
+    assert_nothing_is_left(cloud)
+
+
+async def test_missing_key_counts_as_deleted_only_after_the_propagation_delay(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("read", "team/gcp/roleset/ci/key")
+    cloud.stale_keys = 100
+    with pytest.raises(FailedPrecondition, match=r"nothing was removed.*may still appear"):
+        await node.ask("delete", MOUNT)
+    node.jobs.advance(CONSISTENT_AFTER_S)
+    await node.ask("delete", MOUNT)
+
+
+async def test_leased_key_of_a_deleted_roleset_causes_no_wait(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("read", "team/gcp/roleset/ci/key")
+    await delete_accounts(node)
+    await node.jobs.run_periodic(20)
+    await node.ask("delete", MOUNT)
+    assert_nothing_is_left(cloud)
+
+
+async def test_account_of_a_failed_write_is_deleted_once_the_write_has_ended(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    with pytest.raises(FailedPrecondition, match="check the roles"):
+        await node.ask("update", "team/gcp/roleset/ci", {"bindings": BINDINGS.replace("viewer", "mistyped")})
+    await delete_accounts(node)
+    with pytest.raises(FailedPrecondition, match=r"nothing was removed.*a write"):
+        await node.ask("delete", MOUNT)
+    node.jobs.advance(LATE_S)
+    await node.ask("delete", MOUNT)
+    assert_nothing_is_left(cloud)
+
+
+async def test_deletion_during_the_removal_is_not_lost(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("delete", "team/gcp/roleset/ci")
+    loop = asyncio.get_running_loop()
+    answer = cloud.answer
+
+    def delete_meanwhile(*request: Any) -> tuple[int, Any]:
+        monkeypatch.setattr(cloud, "answer", answer)
+        asyncio.run_coroutine_threadsafe(node.ask("delete", "team/gcp/static-account/app"), loop).result(60)
+        return answer(*request)
+
+    monkeypatch.setattr(cloud, "answer", delete_meanwhile)
+    with pytest.raises(FailedPrecondition, match="nothing was removed"):
+        await node.ask("delete", MOUNT)
+    await node.ask("delete", MOUNT)
+    assert_nothing_is_left(cloud)
