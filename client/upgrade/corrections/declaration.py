@@ -41,4 +41,4 @@ class Correction:
     check: Check | str
     """Finds the affected objects. A string names what the change depends on, which the cluster does not show."""
     differences: tuple[Difference, ...] = ()
-    """What the comparison accepts. Empty if no generated request shows the change, as with messages or periodic work."""
+    """What the comparison accepts. Empty if it does not see the change, as with messages or periodic work."""

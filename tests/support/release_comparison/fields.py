@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import json
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
@@ -41,9 +40,9 @@ def _walk(path: str, value: Any) -> Iterator[tuple[str, Any]]:
             yield from _walk(f"{path}.{'*' if _IDENTIFIER.search(name) else name}", member)
     elif isinstance(value, list) and any(isinstance(item, dict) for item in value):
         yield path, [{}] * len(value)
-        is_unordered = _IDENTIFIER.search(json.dumps(value))
+        is_ordered = path.endswith("batch_results")  # other lists may be sorted by random IDs
         for index, item in enumerate(value):
-            yield from _walk(f"{path}.{'*' if is_unordered else index}", item)
+            yield from _walk(f"{path}.{index if is_ordered else '*'}", item)
     else:
         yield path, value
         if isinstance(value, str) and value.startswith("-----BEGIN CERTIFICATE-----"):

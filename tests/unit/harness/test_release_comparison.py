@@ -102,6 +102,12 @@ def test_values_under_random_keys_are_compared() -> None:
     assert judge([listing("a", "b")], [listing("a", "c")])
 
 
+def test_only_batch_results_must_keep_the_order_of_their_objects() -> None:
+    items = [{"id": "a" * 32}, {"id": "b"}]
+    assert not judge([outcome(aliases=items)], [outcome(aliases=items[::-1])])
+    assert judge([outcome(batch_results=items)], [outcome(batch_results=items[::-1])])
+
+
 def test_content_of_a_random_certificate_is_compared() -> None:
     first, second, third = (outcome(a=CA.issue(name).pem) for name in ("web", "web", "db"))
     assert [finding.field for finding in judge([first, second], [third])] == ["data.a.x509.subject"]
