@@ -22,6 +22,7 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.pending_deletions import PendingDeletions
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition
@@ -332,3 +333,35 @@ async def test_attention_names_the_clusters_that_it_does_not_cover() -> None:
             cluster.other_clusters = cluster.replication.source.lease_queries
             (warning,) = (await cluster.respond("read", "sys/attention")).warnings
             assert f"repeat it on {other}" in warning
+
+
+class QueueEngine(UsersEngine):
+    """Treats each of its records as the queued deletion of a user."""
+
+    revokes_in_view = True
+
+    def __init__(self) -> None:
+        self.users = 1
+        self.pending_deletions = PendingDeletions(find=self._find, finish=self._finish)
+
+    async def _find(self, view: StorageView) -> dict[str, str]:
+        return dict.fromkeys(await view.list(""), "a user")
+
+    async def _finish(self, _context: Any, view: StorageView, name: str) -> None:
+        self.users = 0
+        view.delete(name)
+
+
+@pytest.mark.parametrize("is_caught_up", [True, False])
+@virtual
+async def test_unmount_at_a_secondary_finishes_the_primarys_queued_deletion(is_caught_up: bool) -> None:
+    engine = QueueEngine()
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/db", {"type": "users"})
+        await secondary.catch_up(primary)
+        await primary.ask("update", "db/config")
+        if is_caught_up:
+            await secondary.catch_up(primary)
+        await secondary.ask("delete", "sys/mounts/db")
+        assert engine.users == 0
+        assert "db/" not in await primary.ask("read", "sys/mounts")
