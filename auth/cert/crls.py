@@ -1,7 +1,8 @@
 """The `crls/` paths: certificate revocation lists that are uploaded or fetched periodically.
 
-crls/<name>      a CRL's metadata (`revocation.CrlMetadata`)
-revoked/<name>   the CRL, in DER; for a CRL imported from Vault, its decimal serial numbers, separated by spaces
+crls/<name>        a CRL's metadata (`revocation.CrlMetadata`)
+revoked/<name>     the CRL, in DER; for a CRL imported from Vault, its decimal serial numbers, separated by spaces
+unverified/<name>  a fetched CRL that may not replace it, in DER (`unverified_crls.py`)
 """
 
 from __future__ import annotations
@@ -14,14 +15,18 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from holdfast.auth.cert import unverified_crls
 from holdfast.auth.cert.revocation import (
     CrlMetadata,
     Revoked,
     build_crl_metadata,
     check_crl,
+    check_serial,
     check_successor,
     covers,
+    decode_stored_crl,
     fetch_crl,
+    is_of_another_ca,
     is_same_name,
     is_signed_by,
     key_id_of,
@@ -50,7 +55,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
 
 LISTS_MAX = 100
 """The limit of CRLs per mount. Below feature level 3, concurrent writes can exceed it, so logins check all of them."""
@@ -92,6 +97,9 @@ async def check(
             if 0 < place == len(chain) - 1 and certificate.issuer == certificate.subject:
                 continue  # a root CA
             crl = await _load_crl(view, name)
+            unverified = await unverified_crls.find(view, name, crl)
+            if unverified is not None and not is_of_another_ca(unverified, chain[place + 1 :], anchors):
+                check_serial(unverified, certificate)
             if not covers(listed, crl, chain[place:], anchors):
                 continue
             check_crl(listed, crl, certificate, now)
@@ -119,13 +127,14 @@ async def lists_serial(
         if listed is None or (issuer and not is_same_name(issuer, listed.issuer)):
             continue
         crl = await _load_crl(view, name)
-        if crl.get_revoked_certificate_by_serial_number(serial) is None:
-            continue
-        if listed.names_exactly(issuer, key_id):
-            return True
-        cas = [ca for ca in anchors if key_id and key_id_of(ca, x509.SubjectKeyIdentifier) == key_id]
-        if not cas or any(is_signed_by(crl, ca) for ca in cas):
-            return True
+        for candidate in (crl, await unverified_crls.find(view, name, crl)):
+            if candidate is None or candidate.get_revoked_certificate_by_serial_number(serial) is None:
+                continue
+            if candidate is crl and listed.names_exactly(issuer, key_id):
+                return True
+            cas = [ca for ca in anchors if key_id and key_id_of(ca, x509.SubjectKeyIdentifier) == key_id]
+            if not cas or any(is_signed_by(candidate, ca) for ca in cas):
+                return True
     return False
 
 
@@ -136,11 +145,7 @@ async def _load_content(view: StorageView, name: str) -> bytes:
 
 
 async def _load_crl(view: StorageView, name: str) -> x509.CertificateRevocationList:
-    stored = await _load_content(view, name)
-    try:
-        return x509.load_der_x509_crl(stored)
-    except ValueError:
-        raise BadRecord("a stored CRL does not parse", stored) from None
+    return decode_stored_crl(await _load_content(view, name))
 
 
 async def _load_serials(view: StorageView, name: str) -> bytes:
@@ -174,7 +179,13 @@ async def fetch_next(
         if not listed.serials_only:  # an imported CRL has no issuer or date to compare
             existing = await _load_crl(view, name)
             trusted = [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
-            check_successor(crl, existing, trusted)
+            if not check_successor(crl, existing, trusted):
+                if await unverified_crls.save_if_changed(view, name, crl, existing):
+                    return False  # an error would discard the write, so the next attempt reports it
+                raise Rejected(
+                    "the fetched CRL identifies its CA differently than the stored CRL, and no role has that CA to"
+                    " verify it, so it only adds revocations: to replace the stored CRL, write crls/<name> again"
+                )
             # Nodes up to 0.6.0 match by these alone, and would stop applying the CRL if they changed.
             metadata = msgspec.structs.replace(metadata, issuer=listed.issuer, key_id=listed.key_id)
         _put(view, name, crl, metadata)
@@ -230,6 +241,7 @@ class _Lists(Records[CrlMetadata]):
             parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_http_url(url, "url")))
         listed = build_crl_metadata(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), parsed_crl, listed)
+        unverified_crls.delete(view, self.named(ctx))
         return listed, ()
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> dict[str, Any]:
@@ -244,6 +256,7 @@ class _Lists(Records[CrlMetadata]):
 
     async def delete_dependents(self, ctx: HandlerContext, view: StorageView, record: CrlMetadata) -> None:  # noqa: ARG002
         view.delete(f"revoked/{self.named(ctx)}")
+        unverified_crls.delete(view, self.named(ctx))
 
 
 def import_path() -> PathSpec:

@@ -20,6 +20,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.proto.errors import InvalidArgument, Rejected
 
 SKEW = timedelta(minutes=5)
@@ -103,6 +104,14 @@ def parse_crl(encoded: bytes) -> x509.CertificateRevocationList:
     return crl
 
 
+def decode_stored_crl(stored: bytes) -> x509.CertificateRevocationList:
+    """Parse a CRL from storage. Raises BadRecord."""
+    try:
+        return x509.load_der_x509_crl(stored)
+    except ValueError:
+        raise BadRecord("a stored CRL does not parse", stored) from None
+
+
 def build_crl_metadata(
     found: x509.CertificateRevocationList, url: str, now: datetime, *, fail_open: bool
 ) -> CrlMetadata:
@@ -135,23 +144,35 @@ def covers(
         return True
     if listed.names_exactly(certificate.issuer.public_bytes(), key_id_of(certificate)):
         raise Revoked("a CRL is not signed by the CA that it names")
-    return not any(ca in anchors for ca in cas)
+    return not is_of_another_ca(crl, cas, anchors)
+
+
+def is_of_another_ca(
+    crl: x509.CertificateRevocationList, cas: Sequence[x509.Certificate], anchors: Sequence[x509.Certificate]
+) -> bool:
+    """Return whether a trusted chain of CAs proves that the first of them did not sign a CRL."""
+    return any(ca in anchors for ca in cas) and not is_signed_by(crl, cas[0])
+
+
+def check_serial(crl: x509.CertificateRevocationList, certificate: x509.Certificate) -> None:
+    """Raise Revoked if a CRL lists the certificate's serial number."""
+    if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
+        raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
 
 
 def check_crl(
     listed: CrlMetadata, crl: x509.CertificateRevocationList, certificate: x509.Certificate, now: datetime
 ) -> None:
     """Raise Revoked if a CRL that covers the certificate lists it, or is overdue and must not be used."""
-    if crl.get_revoked_certificate_by_serial_number(certificate.serial_number) is not None:
-        raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
+    check_serial(crl, certificate)
     if not listed.fail_open and listed.is_overdue(now):
         raise Revoked("the CRL is past its next update time, and fail_open is false")
 
 
 def check_successor(
     fetched_crl: x509.CertificateRevocationList, stored: x509.CertificateRevocationList, cas: Sequence[x509.Certificate]
-) -> None:
-    """Raise Rejected unless a fetched CRL may replace the stored one.
+) -> bool:
+    """Return whether a fetched CRL may replace the stored one. Raises Rejected if it is certainly not its successor.
 
     CRLs are usually fetched without TLS, so the new one must be signed by the same CA, have the same scope and not be
     older. If that CA is not among `cas`, the signature is checked at each login instead, against the client's chain.
@@ -169,13 +190,9 @@ def check_successor(
         raise Rejected(
             "the fetched CRL covers other certificates than the stored CRL: to accept this, write crls/<name> again"
         )
-    if not signers and (fetched_name, key_id_of(fetched_crl)) != (name, key_id_of(stored)):
-        raise Rejected(
-            "the fetched CRL identifies its CA differently than the stored CRL, and no role has that CA to verify it:"
-            " to accept it, write crls/<name> again"
-        )
     if fetched_crl.last_update_utc < stored.last_update_utc:
         raise Rejected("the fetched CRL is older than the stored one")
+    return bool(signers) or (fetched_name, key_id_of(fetched_crl)) == (name, key_id_of(stored))
 
 
 def _scope(crl: x509.CertificateRevocationList) -> object:

@@ -126,3 +126,39 @@ async def test_refresh_keeps_the_crl_if_another_key_signed_the_new_one(is_in_rol
         served.append(crl_of(Authority("Office CA", root.now)))
         await refresh(node)
     assert not await log_in(node, client.chain)
+
+
+@pytest.mark.parametrize("disable_binding", [False, True])
+async def test_refresh_adds_the_revocations_of_a_reissued_ca_that_no_role_has(disable_binding):
+    node, root = await node_and_root()
+    await node.ask("update", "auth/cert/config", {"disable_binding": disable_binding})
+    office = Authority("Office CA", root.now, root)
+    clients = [office.issue(), office.issue()]
+    served = [office.revoke()]
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, root, url=url)
+        for count, client in enumerate(clients, 1):
+            token = await log_in(node, client.chain)
+            assert token
+            served.append(crl_of(office, *clients[:count]))
+            await refresh(node)
+            assert not await log_in(node, client.chain)
+            with pytest.raises(FailedPrecondition, match="log in again"):
+                await node.auth("auth/token/renew-self", token=token, certificates=client.chain)
+    await configure(node, root, crl=office.revoke())
+    assert await log_in(node, clients[0].chain)
+
+
+async def test_unverified_crl_of_another_key_rejects_no_login():
+    node, root = await node_and_root()
+    office = Authority("Office CA", root.now, root)
+    client = office.issue()
+    served = [office.revoke()]
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, root, url=url)
+        served.append(crl_of(Authority("Office CA", root.now), client))
+        await refresh(node)
+    assert await log_in(node, client.chain)
+    await node.ask("delete", "auth/cert/crls/main")
+    async with edit_mount(node, "auth/cert/") as view:
+        assert not await view.list("unverified", limit=1)
