@@ -121,8 +121,3 @@ separates_certificate_versions = _from(FeatureLevel.V0_6)
 
 rotates_before_expiry = _from(FeatureLevel.V0_6)
 """Members schedule a transit key's rotation by the expiry of its latest version."""
-
-# False while a member may run 0.6.0. Remove these with feature level 5.
-
-reads_withheld_keys = _from(FeatureLevel.V0_7)
-"""Members read a managed certificate's list of non-exportable keys, and not only the flag of each version."""

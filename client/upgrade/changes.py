@@ -46,7 +46,7 @@ PRECONDITIONS = (
     Change(
         "exportable certificate keys",
         certificate_checks.keys_exportable_despite_policy,
-        "These versions are exportable, although their policy is not: once all nodes run 0.7.0 or later, write"
+        "These versions are exportable, although their policy is not: at feature level 6, write"
         " exportable=false to each.",
     ),
     _IMPORTED_CERTIFICATES,
@@ -63,7 +63,8 @@ CHANGES: Mapping[str, Sequence[Change]] = {
         Change(
             "managed certificate lifecycles",
             certificate_checks.exportable_certificates,
-            "exportable=false in their policies will no longer withhold existing keys: set it on each version instead.",
+            "exportable=false in their policies will no longer withhold existing keys: set it before the upgrade, or on"
+            " each version at feature level 6.",
         ),
         Change(
             "managed certificate imports and reads",

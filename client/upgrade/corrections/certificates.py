@@ -1,7 +1,7 @@
 """Corrections of certificate logins and managed certificates."""
 
 from holdfast.client.upgrade.checks import Findings
-from holdfast.client.upgrade.corrections.declaration import Correction, Difference
+from holdfast.client.upgrade.corrections.declaration import Correction
 from holdfast.client.upgrade.survey import Survey
 
 
@@ -26,17 +26,11 @@ CORRECTIONS = (
     Correction(
         area="non-exportable certificate versions",
         change="`exportable=false` on a version of a managed certificate [withholds its key"
-        " permanently](../secrets-engines/pki.md#managed-certificates). The parameter was unknown there",
+        " permanently](../secrets-engines/pki.md#managed-certificates). The parameter was ignored there, and is now"
+        " rejected below feature level 6",
         action="",
         reason="security",
         check="your clients and scripts",
-        differences=(
-            Difference(
-                request=".*/managed/(policies|certificates|import)/.*",
-                field=r"warnings\.\d+",
-                after=".*exportable=false applies only to new versions.*",
-            ),
-        ),
     ),
     Correction(
         area="slow PKCS #12 imports",

@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.core.plugin import HandlerContext, Response, StorageView
+from holdfast.core.plugin import FeatureLevel, HandlerContext, Response, StorageView
 from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
@@ -19,7 +19,7 @@ from holdfast.core.plugin.names import names_in, paced
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.effects import authorize_key_use
-from holdfast.engines.pki.managed import hsm_keys, store
+from holdfast.engines.pki.managed import hsm_keys, store, withheld_keys
 from holdfast.engines.pki.managed.derived_policy import derive_parameters, policy_to_update
 from holdfast.engines.pki.managed.fields import (
     certificate_to_response,
@@ -136,6 +136,8 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def update(ctx: HandlerContext, view: StorageView) -> Response:
     """Update a version's enabled flag and tags, or make its key non-exportable."""
+    if ctx.data["exportable"] is not None:
+        (await view.feature_level()).require(FeatureLevel.V0_7, "setting exportable on a certificate version")
     name = ctx.fields["name"]
     before = await store.load(ctx, view)
     changes = {field: ctx.data[field] for field in ("enabled", "tags") if ctx.data[field] is not None}
@@ -250,7 +252,7 @@ async def _update_exportable(
     ctx: HandlerContext, view: StorageView, managed: ManagedCertificate, version: Version | Pending
 ) -> None:
     if ctx.data["exportable"] is False:
-        await store.withhold_key(view, managed, version)
+        await withheld_keys.add(view, managed, version)
     elif ctx.data["exportable"] and not version.exportable:
         raise FailedPrecondition("a non-exportable key cannot become exportable: create a version with a new key")
 

@@ -3,7 +3,7 @@
 managed/<name>             a certificate and its latest version (`ManagedCertificate`)
 managed-versions/<id>/<n>  an earlier version (`EarlierVersion`), from feature level 5
 managed-keys/<id>/<n>      the private key of version n; 0 is the pending version
-managed-withheld/<id>      the keys that were made non-exportable later (`withheld_keys.py`)
+managed-withheld/<id>      the keys that were made non-exportable later (`withheld_keys.py`), from feature level 6
 managed-moving/<name>      marks a certificate whose record may still hold earlier versions
 managed-backfill           the progress of marking all existing certificates so
 managed-purged/<id>        marks a purged certificate whose versions and keys are still being deleted

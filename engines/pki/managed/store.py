@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import msgspec
 
-from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers import compatibility, version_ids
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
@@ -79,23 +79,6 @@ async def scan_versions(
     """Yield the versions that follow the number `after`, oldest first."""
     async for number in paced([str(number) for number in managed.numbers[max(after, 0) :][:limit]]):
         yield await load_version(view, managed, number)
-
-
-async def withhold_key(view: StorageView, managed: ManagedCertificate, version: Version | Pending) -> None:
-    """Make a version's key non-exportable in all versions that have it. The caller must then `save` the certificate."""
-    withheld = await withheld_keys.add(view, managed, version)
-    level = await view.feature_level()
-    if compatibility.reads_withheld_keys(level):
-        return
-    size = 0
-    async for text in paced([str(number) for number in managed.numbers if number not in managed.versions]):
-        stored = await _load_stored_version(view, managed, int(text))
-        if (restricted := withheld.restrict(stored)) == stored:
-            continue
-        size += len(msgspec.msgpack.encode(restricted))
-        if size > _PAGE_BYTES:
-            level.require(FeatureLevel.V0_7, "exportable=false for a key that this many versions share")
-        await _copy_versions(view, managed, {int(text): restricted})
 
 
 async def save(

@@ -18,7 +18,7 @@ from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Version
 
-_FOLDER = "managed-withheld"
+FOLDER = "managed-withheld"
 _DIGEST_BYTES = 32
 
 V = TypeVar("V", Version, Pending)
@@ -45,19 +45,21 @@ class WithheldKeys:
 
 async def load(view: StorageView, managed: ManagedCertificate) -> WithheldKeys:
     """Return a certificate's withheld keys."""
-    digests = await view.get(f"{_FOLDER}/{managed.id}") or b""
+    digests = await view.get(f"{FOLDER}/{managed.id}") or b""
     if len(digests) % _DIGEST_BYTES:
         raise BadRecord("the list of a certificate's non-exportable keys does not parse", digests)
     return WithheldKeys(digests)
 
 
-async def add(view: StorageView, managed: ManagedCertificate, version: Version | Pending) -> WithheldKeys:
-    """Record a version's key, and return all the certificate's withheld keys."""
-    digests = (await load(view, managed)).digests
-    if (digest := _digest(version)) not in digests:
-        digests += digest
-        view.put(f"{_FOLDER}/{managed.id}", digests)
-    return WithheldKeys(digests)
+async def add(view: StorageView, managed: ManagedCertificate, version: Version | Pending) -> None:
+    """Make a version's key non-exportable in all versions that have it. The caller must then save the certificate."""
+    view.put(f"{FOLDER}/{managed.id}", merge((await load(view, managed)).digests, _digest(version)))
+
+
+def merge(record: bytes, other: bytes) -> bytes:
+    """Return a record with the digests of another appended, except those that it already has."""
+    digests = (other[start : start + _DIGEST_BYTES] for start in range(0, len(other), _DIGEST_BYTES))
+    return record + b"".join(digest for digest in digests if digest not in record)
 
 
 def _digest(version: Version | Pending) -> bytes:

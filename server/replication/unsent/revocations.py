@@ -1,7 +1,7 @@
 """Re-applies the records of a PKI mount that a failover left unreplicated.
 
 Revocations are merged, because copying a CRL page would remove the certificates that the primary has revoked since the
-promotion, and revoking them again would not put them back.
+promotion, and revoking them again would not put them back. So are withheld keys, which a copy would export again.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import cast
 
 from holdfast.core.plugin import StorageView
 from holdfast.engines.pki import records
+from holdfast.engines.pki.managed import withheld_keys
 from holdfast.engines.pki.records import Certificate
 from holdfast.engines.pki.revocation import PAGE_SIZE, RevocationPage, Revocations
 from holdfast.server.replication.unsent.change import Plan, plan_records
@@ -29,15 +30,19 @@ async def plan_pki(retained: Retained, mount: str, paths: Sequence[str], txn: Tr
     """
     copied: list[str] = []
     revoked: dict[str, list[_Entry]] = defaultdict(list)
+    merged = Plan("write")
     for path in paths:
         folder, _, rest = path.partition("/")
         if folder == "taken":
             page = records.decoded(RevocationPage, retained.value(mount + path))
             revoked[rest.partition("/")[0]] += page.taken if page else ()
+        elif folder == withheld_keys.FOLDER:
+            present = await txn.get(mount + path) or b""
+            if (digests := withheld_keys.merge(present, retained.value(mount + path) or b"")) != present:
+                merged.put(path, digests)
         elif folder != "revoked" and not (folder == "certs" and await _is_revoked(txn, mount + path)):
             copied.append(mount + path)
     plan = await plan_records(retained, mount, copied, txn) or Plan("write")
-    merged = Plan("write")
     for authority, entries in revoked.items():
         await _add_missing(merged, txn.view(mount), authority, entries)
     if merged.writes:

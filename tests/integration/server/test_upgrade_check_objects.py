@@ -94,11 +94,11 @@ def test_certificates_are_named_on_each_release_until_they_are_corrected(running
     assert affected(running, RENEWALS) == MISSING_NAMES
 
     switch_to(running, None)
+    eventually(lambda: write(running, "sys/feature-level", level=6), "the level is raised")
     write(running, f"{CERTIFICATES}/web/2", exportable=False)
     write(running, f"{MANAGED}/policies/two-names")
     assert affected(running, KEYS) == affected(running, RENEWALS) == []
 
-    switch_to(running, "0.6.0")
     write(running, f"{CERTIFICATES}/web", exportable=True)
     assert not any(has_key(running, f"web/{number}") for number in (1, 2, 3, 4))
 

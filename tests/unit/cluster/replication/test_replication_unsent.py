@@ -235,6 +235,23 @@ async def test_certificates_that_either_cluster_revoked_stay_on_the_crl() -> Non
     assert await sites.listed() == {}
 
 
+async def test_keys_that_either_cluster_withheld_stay_non_exportable() -> None:
+    sites = await Failover.start()
+    web = "pki/managed/certificates/web"
+    await sites.london.ask("update", "sys/mounts/pki", {"type": "pki"})
+    for _ in range(3):
+        await sites.london.ask("update", web, {"subject": "CN=web", "key_type": "ec", "issuer": "self"})
+    await sites.promote()
+    await sites.london.ask("update", f"{web}/1", {"exportable": False})
+    await sites.london.ask("update", f"{web}/3", {"tags": {"team": "a"}})
+    await sites.paris.ask("update", f"{web}/3", {"exportable": False})
+
+    await sites.unsent.apply("pki", force=True)
+    versions = (await sites.paris.ask("list", web))["key_info"]
+    assert [version["exportable"] for version in versions.values()] == [False, True, False]
+    assert await sites.listed() == {}
+
+
 async def test_the_token_salt_of_a_deleted_namespace_is_not_a_change_of_its_own() -> None:
     sites = await Failover.start()
     london = sites.london

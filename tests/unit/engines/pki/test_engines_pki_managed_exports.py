@@ -2,11 +2,9 @@
 
 import pytest
 from support.feature_levels import set_level
-from support.node.attention import edit_mount
 from support.node.pki import pki, work
 
 from holdfast.core.plugin import FeatureLevel
-from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.model import PEM
 from holdfast.proto.errors import FailedPrecondition
 
@@ -15,7 +13,7 @@ POLICY = {"subject": "CN=a.example.com", "key_type": "ec", "content_type": PEM, 
 WITHHOLD = {"exportable": False}
 
 
-async def node_with_versions(count, level=FeatureLevel.V0_6):
+async def node_with_versions(count, level=FeatureLevel.V0_7):
     node = await pki()
     await set_level(node, level)
     for _ in range(count):
@@ -35,19 +33,10 @@ async def exported(node):
     return numbers
 
 
-async def drop_digests(node):
-    """Leave only what earlier releases read."""
-    async with edit_mount(node, "pki/") as view:
-        view.delete(f"managed-withheld/{(await store.find(view, 'web')).id}")
-
-
-@pytest.mark.parametrize("level", [FeatureLevel.V0_5, FeatureLevel.V0_6])
-async def test_all_versions_with_the_key_become_non_exportable_and_no_others(level):
-    node = await node_with_versions(3, level)
+async def test_all_versions_with_the_key_become_non_exportable_and_no_others():
+    node = await node_with_versions(3)
     await node.ask("update", WEB, {"reuse_key": False})
     await node.ask("update", f"{WEB}/2", WITHHOLD)
-    assert await exported(node) == [4]
-    await drop_digests(node)
     assert await exported(node) == [4]
 
 
@@ -73,7 +62,6 @@ async def test_earlier_backup_does_not_make_the_key_exportable():
     await node.ask("delete", WEB)
     await node.ask("delete", "pki/managed/deleted/web")
     await node.ask("update", "pki/managed/restore", backup)
-    await drop_digests(node)
     assert await exported(node) == []
 
 
@@ -82,7 +70,6 @@ async def test_pending_version_with_the_key_becomes_non_exportable(earlier_versi
     node = await node_with_versions(earlier_versions)
     pending = await node.ask("update", WEB, {**POLICY, "issuer": "unknown"})
     await node.ask("update", f"{WEB}/latest", WITHHOLD)
-    await drop_digests(node)
     signed = await node.ask("update", "pki/sign-verbatim", {"csr": pending["csr"], "ttl": "1h"})
     await node.ask("update", "pki/managed/merge/web", {"certificates": signed["certificate"]})
     assert await exported(node) == []
@@ -91,16 +78,15 @@ async def test_pending_version_with_the_key_becomes_non_exportable(earlier_versi
 async def test_concurrent_version_with_the_key_is_not_exportable():
     node = await node_with_versions(1)
     await node.overlap(node.ask("update", WEB), node.ask("update", f"{WEB}/1", WITHHOLD))
-    await drop_digests(node)
     assert await exported(node) == []
 
 
-async def test_key_of_more_versions_than_one_write_holds_needs_level_6(monkeypatch):
-    node = await node_with_versions(4)
-    monkeypatch.setattr(store, "_PAGE_BYTES", 1000)
+@pytest.mark.parametrize("level", [FeatureLevel.V0_5, FeatureLevel.V0_6])
+async def test_withholding_needs_level_6(level):
+    node = await node_with_versions(2, level)
     with pytest.raises(FailedPrecondition, match="level 6"):
-        await node.ask("update", f"{WEB}/4", WITHHOLD)
-    assert await exported(node) == [1, 2, 3, 4]
+        await node.ask("update", f"{WEB}/2", WITHHOLD)
+    assert await exported(node) == [1, 2]
     await set_level(node, FeatureLevel.V0_7)
-    await node.ask("update", f"{WEB}/4", WITHHOLD)
+    await node.ask("update", f"{WEB}/2", WITHHOLD)
     assert await exported(node) == []
