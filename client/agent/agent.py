@@ -24,6 +24,7 @@ from holdfast.client.agent.blocks import invalid_configuration
 from holdfast.client.agent.certificates import IncompleteCertificate
 from holdfast.client.agent.change_signal import ChangeSignal
 from holdfast.client.agent.extra_files import ExtraFiles
+from holdfast.client.agent.fetcher import Pending
 from holdfast.client.agent.login import Login
 from holdfast.client.agent.persistence import PersistentCache
 from holdfast.client.agent.program import Child, connection_variables, run_template_command
@@ -132,6 +133,7 @@ class Agent:
             interval_s=settings.interval_s,
             renew_at=settings.renew_at,
         )
+        self._secrets.stop_blocking()
         self._templates: list[AgentTemplate] = []
         for spec in settings.templates:
             with _collect(problems):
@@ -145,6 +147,10 @@ class Agent:
         self._token_due_s = 0.0 if self._wants_token else math.inf
         self._token_s = 0.0
         self._failures = 0
+        self._retry_at_s = math.inf
+        self._began_s = 0.0
+        self._is_pending = False
+        """A template awaits a response, so the last iteration did not complete its attempt."""
         self._logging_in = False
         self._pending_sinks: list[Sink] = []
         self._files_changed = False
@@ -230,7 +236,7 @@ class Agent:
     def _report_status(self) -> None:
         """Startup ends with the first attempt, even a failed one, so that an outage does not make the unit time out."""
         status = "Retrying after an error: see the log" if self._failures else "Running"
-        if self._stopped or status == self._reported_status:
+        if self._stopped or status == self._reported_status or (self._is_pending and not self._failures):
             return
         if not self._reported_status:
             self._service_manager.notify_ready()
@@ -249,6 +255,9 @@ class Agent:
             with self._service_manager.reloading() if self._reported_status else contextlib.nullcontext():
                 self._read_certificates()
         self._follow_tls_files()
+        self._began_s = self._clock()
+        if self._retry_at_s <= self._began_s:
+            self._retry_at_s = math.inf
         self._logging_in = True
         try:
             with self._allow_interrupt():
@@ -271,7 +280,10 @@ class Agent:
                 self._token_due_s = 0.0  # the token was revoked or expired early
             self._failed(error)
         else:
+            if self._is_pending:
+                return None
             self._failures = 0
+            self._retry_at_s = math.inf
             if self._settings.once and self._child is None:
                 return 0
         return None
@@ -283,7 +295,9 @@ class Agent:
 
     def _failed(self, error: Exception) -> None:
         """Log the error and schedule a retry, or raise it if the agent is configured to exit."""
-        self._failures += 1
+        if self._retry_at_s == math.inf:  # other work during the backoff uses up no retry
+            self._failures += 1
+            self._retry_at_s = self._clock() + self._backoff_s()
         self._needs_certificate = self._settings.skip_verify  # the node, or its certificate, may have changed
         log.warning("failed, will retry: %s", error)
         if self._logging_in and self._settings.method is not None:
@@ -296,15 +310,18 @@ class Agent:
         if exits:
             raise error
 
+    def _backoff_s(self) -> float:
+        method = self._settings.method
+        low, high = (method.min_backoff_s, method.max_backoff_s) if method else (1.0, WAIT_S_MAX)
+        return min(low * (1 << min(self._failures - 1, 16)), high, WAIT_S_MAX) * _uniform(0.75, 1.0)  # jitter
+
     def _next_s(self) -> float:
-        """Return the clock time of the next scheduled work."""
-        if self._failures:
-            method = self._settings.method
-            low, high = (method.min_backoff_s, method.max_backoff_s) if method else (1.0, WAIT_S_MAX)
-            wait_s = min(low * (1 << min(self._failures - 1, 16)), high, WAIT_S_MAX)
-            due_s = self._clock() + wait_s * _uniform(0.75, 1.0)  # jitter
-            return min([due_s, *(wait.due_s for wait in self._waits.values() if wait.due_s > self._clock())])
-        return min(self._token_due_s, self._secrets.due_s, *(wait.due_s for wait in self._waits.values()))
+        """Return the clock time of the next scheduled work. Only work that has just failed waits for the backoff."""
+        renewals = [self._token_due_s, self._secrets.due_s]
+        if self._retry_at_s != math.inf:
+            renewals = [due_s for due_s in renewals if due_s > self._began_s and not self._logging_in]
+        waits = [wait.due_s for wait in self._waits.values() if wait.due_s > self._began_s]
+        return min([self._retry_at_s, *renewals, *waits])
 
     def _signalled(self, number: int, _frame: object) -> None:
         self._wakeup.set()
@@ -525,14 +542,14 @@ class Agent:
     def _render_all(self) -> None:
         """Render all templates, write the changed files, run their commands, and notify the child.
 
-        A failing template does not block the others. The first HoldfastError is raised after they are written.
+        A failing or pending template does not block the others. The first HoldfastError is raised at the end.
         """
         with self._allow_interrupt():
             self._secrets.begin()
             renderings, problems = self._render_templates()
             if self._waits and self._in_vault_mode():
                 renderings = [rendering for rendering in renderings if self._is_due(rendering)]
-        self._secrets.end(all_filled=not problems)
+        self._secrets.end(all_filled=not (problems or self._is_pending))
         changed_extra_files = self._write_extra_files(renderings, problems)
         commands: dict[str, TemplateSettings] = {}
         for rendering in renderings:
@@ -552,15 +569,27 @@ class Agent:
             succeeded = run_template_command(spec, self._command_environment())
             if not succeeded and self._settings.exits and not self._settings.once and self._in_vault_mode():
                 problems.append(TemplateFailed(f"the command for {spec.destination} failed."))
-        if problems:
-            raise next((problem for problem in problems if isinstance(problem, TemplateFailed)), problems[0])
+        failure = next((problem for problem in problems if isinstance(problem, TemplateFailed)), None)
+        if failure is not None:
+            raise failure
         if self._child is not None:
-            variables = {rendering.spec.variable: rendering.text for rendering in renderings if rendering.spec.variable}
-            if done := self._child.have(variables):
-                log.info("the program was %s", done)
-            elif self._files_changed:
-                self._child.files_changed()
-            self._files_changed = False
+            self._update_child(self._child, renderings, has_problems=bool(problems))
+        if problems:
+            raise problems[0]
+
+    def _update_child(self, child: Child, renderings: Sequence[Rendering], *, has_problems: bool) -> None:
+        """Start the program once all templates are rendered. Later, a failing one withholds no other change from it."""
+        if (has_problems or self._is_pending) and not child.has_started:
+            return
+        if self._is_pending and not (has_problems or self._failures):
+            return  # the request may only be slow
+        variables = {rendering.spec.variable: rendering.text for rendering in renderings if rendering.spec.variable}
+        is_complete = all(spec.variable in variables for spec in self._settings.templates if spec.variable)
+        if is_complete and (done := child.have(variables)):
+            log.info("the program was %s", done)
+        elif self._files_changed:
+            child.files_changed()
+        self._files_changed = False
 
     def _is_due(self, rendering: Rendering) -> bool:
         wait = self._waits.get(id(rendering.spec))
@@ -575,9 +604,12 @@ class Agent:
         """Render every template in memory. Return the results, and the errors of the templates that failed."""
         renderings: list[Rendering] = []
         problems: list[HoldfastError] = []
+        self._is_pending = False
         for template in self._templates:
             try:
                 renderings.append(template.render())
+            except Pending:
+                self._is_pending = True
             except IncompleteCertificate as incomplete:
                 self._secrets.discard_certificate(incomplete)
                 return self._render_templates()  # earlier templates may have used that certificate

@@ -71,6 +71,11 @@ class Child:
             self.signal(getattr(signal, self._program.on_change))
 
     @property
+    def has_started(self) -> bool:
+        """Whether the program has been started."""
+        return self._process is not None
+
+    @property
     def exit_code(self) -> int | None:
         """The exit code in the shell's convention, or None while the program runs."""
         code = None if self._process is None else self._process.poll()

@@ -10,7 +10,7 @@ import contextlib
 import logging
 import math
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qsl
 
 from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate, stored_certificate
+from holdfast.client.agent.fetcher import Fetcher, Pending
 from holdfast.client.cache_watch_plan import WATCHED_MAX
 from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import KvEventKind, LogicalResponse
@@ -28,7 +29,6 @@ from holdfast.common.kv_paths import KvPath
 from holdfast.proto.errors import (
     HoldfastError,
     NotFound,
-    OutcomeUnknown,
     PermissionDenied,
     Unauthenticated,
     Unavailable,
@@ -60,6 +60,7 @@ class _CachedSecret:
     place: its mount and name, if it can be watched.
     asked: whether a template has used it since the last `begin`.
     stored: it is a certificate from a destination file, and `value` is the result of `pkiCert`.
+    is_renewing: its renewal is pending.
     """
 
     value: Mapping[str, Any] = field(repr=False)
@@ -71,6 +72,7 @@ class _CachedSecret:
     place: tuple[str, str] | None = None
     asked: bool = True
     stored: bool = False
+    is_renewing: bool = False
 
 
 class Secrets:
@@ -104,7 +106,12 @@ class Secrets:
         self._changed: set[tuple[str, str]] = set()
         self._lock = threading.Lock()
         self._watches = Watches(client, self._has_changed)
-        self._unavailable: HoldfastError | None = None
+        self._watched: set[tuple[str, str]] = set()
+        self._fetcher = Fetcher(lambda: self._client.logical.read("sys/internal/ui/mounts"), news)
+
+    def stop_blocking(self) -> None:
+        """From now on, raise Pending instead of waiting for a slow request, and call `news` when it has ended."""
+        self._fetcher.is_blocking = False
 
     # --- template functions
 
@@ -139,7 +146,7 @@ class Secrets:
             if versioned and not key[0].startswith(f"{mount}/metadata/"):
                 path = f"{mount}/metadata{path.removeprefix(mount)}"
             try:
-                listing = self._request(self._client.logical.list, f"{path}/").data or {}
+                listing = self._fetcher.fetch(("list", path), partial(self._client.logical.list, f"{path}/")).data or {}
             except NotFound:
                 listing = {}
             entry = self._cache[key] = _CachedSecret(
@@ -166,9 +173,11 @@ class Secrets:
 
     def begin(self) -> None:
         """Start a render cycle: renew the leases that are due, and evict changed or expiring secrets."""
-        self._unavailable = None
         with self._lock:
             changed, self._changed = self._changed, set()
+        for place in changed:
+            self._fetcher.discard(("watched", place))  # a pending read may return the value before the change
+        self._fetcher.begin(retry=bool(changed))
         for key, entry in list(self._cache.items()):
             entry.asked = False
             if entry.place in changed or (entry.due_s <= self._clock() and not self._renewed(entry)):
@@ -178,7 +187,10 @@ class Secrets:
         """End a render cycle: evict unused secrets if all templates were rendered, and watch the rest."""
         if all_filled:
             self._cache = {key: entry for key, entry in self._cache.items() if entry.asked}
-        self._watches.watch({entry.place for entry in self._cache.values() if entry.place is not None})
+        places = {entry.place for entry in self._cache.values() if entry.place is not None}
+        # A new watch reports all its secrets as changed, so one that is being read again must stay watched.
+        self._watched = places | self._watched if self._fetcher.has_pending else places
+        self._watches.watch(self._watched)
 
     @property
     def leased(self) -> bool:
@@ -191,7 +203,7 @@ class Secrets:
         This replaces `begin` for a caller that keeps leases alive but does not read secrets again. Returns the paths
         whose leases can no longer be renewed. They are evicted, so each is reported once.
         """
-        self._unavailable = None
+        self._fetcher.begin()
         self._cache = {key: entry for key, entry in self._cache.items() if entry.lease_id}
         due = [key for key, entry in self._cache.items() if entry.due_s <= self._clock() and not self._renewed(entry)]
         for key in due:
@@ -201,10 +213,12 @@ class Secrets:
     @property
     def due_s(self) -> float:
         """The clock time at which a cached secret is next due to be renewed or read again."""
-        return min((entry.due_s for entry in self._cache.values()), default=self._clock() + self._interval_s)
+        times = (entry.expires_at_s if entry.is_renewing else entry.due_s for entry in self._cache.values())
+        return min(times, default=self._clock() + self._interval_s)
 
     def clear_leases(self) -> None:
         """Evict all leased secrets, because their token was replaced and its leases expire with it."""
+        self._fetcher.discard_all()
         self._cache = {
             key: entry for key, entry in self._cache.items() if not entry.lease_id and not entry.value.get("Auth")
         }
@@ -243,6 +257,7 @@ class Secrets:
     def use_client(self, client: Client) -> None:
         """Send further requests through another client. Watches resume at the end of the next render cycle."""
         self.close()
+        self._fetcher.discard_all()
         self._client, self._watches = client, Watches(client, self._has_changed)
 
     def close(self) -> None:
@@ -256,26 +271,18 @@ class Secrets:
             self._changed.add(place)
         self._news()
 
-    def _request(self, ask: Callable[..., LogicalResponse], *what: Any) -> LogicalResponse:
-        """Send a request by calling `ask(*what)`.
-
-        Once a request finds the cluster unavailable, later requests in the same render cycle fail immediately.
-        """
-        if self._unavailable is not None:
-            raise Unavailable(self._unavailable.message)
-        try:
-            return ask(*what)
-        except (Unavailable, OutcomeUnknown) as error:
-            self._unavailable = error
-            raise
-
     def _renewed(self, entry: _CachedSecret) -> bool:
         """Renew a lease. Return False if it cannot be renewed for at least half its original TTL."""
         if not entry.renewable:
             return False
+        data = {"lease_id": entry.lease_id, "increment": int(entry.lease_s)}
+        renew = partial(self._client.logical.write, "sys/leases/renew", data)
+        entry.is_renewing = False
         try:
-            data = {"lease_id": entry.lease_id, "increment": int(entry.lease_s)}
-            response = self._request(self._client.logical.write, "sys/leases/renew", data)
+            response, renewed_s = self._fetcher.fetch(("renew", entry.lease_id), lambda: (renew(), self._clock()))
+        except Pending:
+            entry.is_renewing = True
+            return self._clock() < entry.expires_at_s
         except HoldfastError as error:
             if isinstance(error, TRANSIENT_ERRORS) and self._clock() + RETRY_S < entry.expires_at_s:
                 entry.due_s = self._clock() + RETRY_S  # still valid: retry when the cluster is back
@@ -284,9 +291,9 @@ class Secrets:
             return False
         if response.lease_duration_s < entry.lease_s / 2:
             return False  # near its maximum TTL
-        entry.due_s = self._clock() + response.lease_duration_s * RENEW_AT
-        entry.expires_at_s = self._clock() + response.lease_duration_s
-        return True
+        entry.due_s = renewed_s + response.lease_duration_s * RENEW_AT
+        entry.expires_at_s = renewed_s + response.lease_duration_s
+        return self._clock() < entry.expires_at_s
 
     def _write(self, key: Key) -> _CachedSecret:
         path, data = key[0], dict[str, Any](pair for pair in key[1] if pair[0])
@@ -294,7 +301,7 @@ class Secrets:
         if versioned:
             path, data = _versioned_path(mount, path), {"data": data}
         write = partial(self._client.logical.write, ignore_unknown=True)
-        return self._to_entry(self._request(write, path, data), None)
+        return self._fetch_entry(("write", key), lambda: self._to_entry(write(path, data), None))
 
     def _load_certificate(self, key: Key, destination: str) -> _CachedSecret | None:
         """Return the certificate in a destination file, unless it is due to be replaced."""
@@ -322,7 +329,17 @@ class Secrets:
     def _read_at(
         self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None = None
     ) -> _CachedSecret:
-        response = self._request(self._client.logical.read, path, asked or None)
+        key = ("watched", place) if place else ("read", path, *(asked or {}).items())
+        return self._fetch_entry(key, partial(self._send_read, path, place, asked))
+
+    def _fetch_entry(self, key: Hashable, send: Callable[[], _CachedSecret]) -> _CachedSecret:
+        """Return a request's result. One that was pending can have expired since, while the agent's login failed."""
+        now = self._clock()
+        entry = self._fetcher.fetch(key, send)
+        return self._fetcher.fetch(key, send) if entry.lease_s and entry.expires_at_s <= now else entry
+
+    def _send_read(self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None) -> _CachedSecret:
+        response = self._client.logical.read(path, asked or None)
         data = response.data or {}
         deleted = data.get("data") is None and (place is not None or data.keys() == {"data", "metadata"})
         if deleted or (response.data is None and not response.auth):
@@ -368,8 +385,9 @@ class Secrets:
     def _mount_of(self, path: str) -> tuple[str, bool]:
         """Return a path's mount and whether it is KV version 2, or (path, False) if the mount cannot be looked up."""
         if path not in self._mounts:
+            look_up = partial(self._client.logical.read, f"sys/internal/ui/mounts/{path}")
             try:
-                mount = self._request(self._client.logical.read, f"sys/internal/ui/mounts/{path}").data or {}
+                mount = self._fetcher.fetch(("mount", path), look_up, needs_only_cluster=True).data or {}
             except (NotFound, PermissionDenied, Unimplemented):
                 return path, False
             versioned = mount.get("type") == "kv" and (mount.get("options") or {}).get("version") == "2"

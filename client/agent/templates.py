@@ -109,7 +109,7 @@ class AgentTemplate:
             raise LocalError(f"cannot read the template {spec.source}.", field="template") from None
 
     def render(self) -> Rendering:
-        """Render the template without writing any file. Raises LocalError, Unauthenticated or IncompleteCertificate."""
+        """Render the template in memory. Raises LocalError, Unauthenticated, IncompleteCertificate or Pending."""
         self._scratch, self._writes = consul_template.new_scratch(), []
         self._lacks_data = False
         try:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from holdfast.client.agent.change_signal import ChangeSignal
+from holdfast.client.agent.fetcher import Pending
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.paths import SecretLocation, locate
@@ -265,6 +266,7 @@ class _Supervisor:
         if self._on_change != "ignore":
             self._secrets.end(all_filled=True)
         self._variables = variables
+        self._secrets.stop_blocking()
         threading.Thread(target=self._follow, daemon=True).start()
         try:
             return self._supervise(variables)
@@ -334,6 +336,9 @@ class _Supervisor:
         self._secrets.begin()
         try:
             variables = self._read()
+        except Pending:
+            self._retry_at_s = math.inf  # the result sets `_news`
+            return before
         except HoldfastError as error:
             if error.message != self._problem:
                 _warn(self._app, f"cannot read a secret, so the program keeps its current values: {error.message}")

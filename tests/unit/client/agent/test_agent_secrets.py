@@ -1,6 +1,7 @@
 """The agent renews leases across outages, and a failing template does not block the others."""
 
 import json
+import threading
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -13,6 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from holdfast.client.agent import fetcher
 from holdfast.client.agent.agent import Agent
 from holdfast.client.agent.secrets import RETRY_S, Secrets
 from holdfast.client.agent.settings import read
@@ -98,7 +100,7 @@ def test_lease_at_max_ttl_is_reported_once_without_refetch() -> None:
 
 @pytest.mark.parametrize("problem", [Unavailable("down"), OutcomeUnknown("was it done?")])
 def test_lease_survives_short_outage(problem: HoldfastError) -> None:
-    cluster = Cluster(**{"db/creds": lease(90), "sys/leases/renew": problem})
+    cluster = Cluster(**{"db/creds": lease(90), "sys/leases/renew": problem, "sys/internal/ui/mounts": problem})
     secrets = cluster.secrets()
     turn(secrets)
     cluster.now = 61
@@ -106,7 +108,7 @@ def test_lease_survives_short_outage(problem: HoldfastError) -> None:
     assert cluster.count("db/creds") == 1
     assert secrets.due_s == 61 + RETRY_S
     cluster.now = 89
-    with pytest.raises(Unavailable):
+    with pytest.raises(type(problem)):
         turn(secrets)
     turn(secrets)
     assert cluster.count("db/creds") == 2
@@ -182,6 +184,75 @@ def offline_agent(*templates: dict[str, Any], **settings: Any) -> Agent:
     agent = Agent(read(json.dumps({"template": templates, **settings})), ClientConfig(token="t"), {})
     agent._token_due_s = float("inf")
     return agent
+
+
+def agent_of(cluster: Cluster, folder: Path, *names: str, **settings: Any) -> Agent:
+    """Return an agent on the cluster's clock, with a file for the password at each path `db/NAME`."""
+    templates = [
+        {"contents": f'{{{{ (secret "db/{name}").Data.password }}}}', "destination": f"{folder}/{name}"}
+        for name in names
+    ]
+    agent = Agent(
+        read(json.dumps({"template": templates, **settings})), ClientConfig(token="t"), {}, clock=lambda: cluster.now
+    )
+    agent._token_due_s = float("inf")
+    agent._secrets._client = mock.Mock()
+    agent._secrets._client.logical.read = agent._secrets._client.logical.write = cluster.ask
+    return agent
+
+
+def test_backoff_of_one_template_delays_no_renewal_and_renewals_use_up_no_retry(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/down": Unavailable("down"), "db/up": lease(3), "sys/leases/renew": lease(3)})
+    agent = agent_of(cluster, tmp_path, "down", "up")
+    while cluster.now <= 100:
+        agent._run_once()
+        cluster.now = agent._next_s()
+    assert (cluster.count("db/up"), cluster.count("sys/leases/renew")) == (1, 50)
+    assert agent._failures <= 8
+    agent._token_due_s = agent._began_s + 1e-9
+    assert agent._next_s() == agent._token_due_s
+
+
+def test_slow_request_is_sent_once_and_is_neither_a_failure_nor_a_success(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fetcher, "WAIT_S", 0)
+    release = threading.Event()
+    cluster = Cluster(**{"db/slow": lambda: release.wait(60) and lease(90), "db/fast": lease(90)})
+    agent = agent_of(cluster, tmp_path, "slow", "fast", exit_after_auth=True)
+    while agent._run_once() is None and not (tmp_path / "fast").exists():
+        agent._wakeup.wait()
+    agent._report_status()
+    assert (agent._reported_status, agent._failures, (tmp_path / "slow").exists()) == ("", 0, False)
+    release.set()
+    while agent._run_once() is None:
+        agent._wakeup.wait()
+    assert ((tmp_path / "slow").read_text(), cluster.count("db/slow")) == ("x", 1)
+
+
+def test_pending_lease_of_a_replaced_token_is_not_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(fetcher, "WAIT_S", 0)
+    release = threading.Event()
+    cluster = Cluster(**{"db/creds": lambda: release.wait(60) and lease(90, password="old")})
+    secrets = cluster.secrets()
+    secrets.stop_blocking()
+    with pytest.raises(fetcher.Pending):
+        secrets.fields("db", "creds", versioned=False)
+    monkeypatch.setattr(fetcher, "WAIT_S", 60)
+    secrets.clear_leases()
+    cluster.answers["db/creds"] = lease(90, password="new")
+    release.set()
+    secrets.begin()
+    assert secrets.fields("db", "creds", versioned=False) == {"password": "new"}
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_failing_template_withholds_no_change_from_a_running_program(tmp_path: Path, *, has_started: bool) -> None:
+    agent = agent_of(Cluster(**{"db/down": Unavailable("down"), "db/up": lease(90)}), tmp_path, "down", "up")
+    agent._child = child = mock.Mock(exit_code=None, has_started=has_started)
+    child.have.return_value = ""
+    agent._run_once()
+    assert child.have.called == child.files_changed.called == has_started
 
 
 def test_rendering_again_neither_appends_again_nor_runs_the_command(tmp_path: Path) -> None:
