@@ -55,6 +55,7 @@ from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.batch import BatchReader
+from holdfast.core.reads.cache_check import CACHE_CHECK, CacheCheck
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.forwarding import ReadForwarder
 from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
@@ -128,6 +129,7 @@ class Core:
         self.allowed = self._actions.allowed
         self.transaction = self._committer.transaction
         self.inspector = Inspector(self._admission, self._committer, consensus)
+        self._cache_check = CacheCheck(self._intake, self._admission, self.inspector)
         self.probe = Probe(self._intake, self._admission)
         self.scheduled_requests = ScheduledRequests(self._intake, self._admission)
         self._slots = RequestSlots(self.inspector, settings.limits)
@@ -270,6 +272,8 @@ class Core:
             if self._in_flight > self._settings.limits.unshared_max:
                 tenant, request = await self._slots.acquire(request)
                 check_serving()
+            if request.needs == CACHE_CHECK:
+                return await self._cache_check.serve(request)
             if self._router.may_read(request):
                 try:
                     (response,) = await self._reads.serve((request,), kind)

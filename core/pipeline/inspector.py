@@ -58,6 +58,11 @@ class Inspector:
         """Return whether a token is valid from an address."""
         return await self._find_token(token, remote_address) is not tokens.NOBODY
 
+    async def has_unlimited_uses(self, token: str, remote_address: str) -> bool:
+        """Return whether a token is valid from an address, and has no use limit."""
+        found = await self._find_token(token, remote_address)
+        return found is not tokens.NOBODY and not found.entry.num_uses
+
     async def tenant(self, namespace: str, path: str, token: str = "", remote_address: str = "") -> Tenant:
         """Return whose share a request uses. Invented namespaces, mounts and tokens get no share of their own."""
         scope = ROOT

@@ -26,6 +26,7 @@ from holdfast.gateways.common.encoding import is_expensive
 from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
+from holdfast.gateways.vault import proxy_cache
 from holdfast.gateways.vault.differences import (
     adapt_fields,
     explain_unsupported,
@@ -83,12 +84,17 @@ async def _resolve_built_in(namespace: str, path: str, _consistency: Consistency
     return resolve_route(namespace, path)
 
 
+async def _knows_no_token(_token: str, _remote_address: str) -> bool:
+    return False
+
+
 class VaultGateway:
     """The ASGI application for paths under `/v1/`.
 
     handle: `Core.handle`. leader_address: returns the leader's API URL; empty if it is unknown or this node leads.
     resolve: `Inspector.resolve`. The default knows only the built-in mounts.
     events: None in a worker, which relays subscriptions.
+    has_unlimited_uses: `Inspector.has_unlimited_uses`.
     """
 
     def __init__(
@@ -100,7 +106,9 @@ class VaultGateway:
         leader_address: Callable[[], str],
         resolve: Callable[[str, str, Consistency], Awaitable[ResolvedRoute]] = _resolve_built_in,
         events: EventStreams | None = None,
+        has_unlimited_uses: Callable[[str, str], Awaitable[bool]] = _knows_no_token,
     ) -> None:
+        self._has_unlimited_uses = has_unlimited_uses
         self._events = events
         self._resolve = resolve
         self._interceptor = interceptor
@@ -126,7 +134,8 @@ class VaultGateway:
             except DownloadAborted:
                 raise  # the server aborts the stream, which signals the failure to the client
             except HoldfastError as error:
-                reply = error_response(error, await self._resolve_again(route), scope["method"])
+                reported = proxy_cache.as_denial(error) if proxy_cache.is_check(scope, headers) else error
+                reply = error_response(reported, await self._resolve_again(route), scope["method"])
             if reply is None:
                 return
             if reply.status == 204 and scope["method"] == "HEAD" and route in _ACME_NONCE:
@@ -233,9 +242,20 @@ class VaultGateway:
             parsed = msgspec.structs.replace(parsed, route=await self._resolve_again(parsed.route))
         if VAULT_MODE.get():
             response = adapt_response(response, parsed.operation, parsed.route)
+        if (
+            parsed.may_be_cached
+            and response.mount_type == "kv"
+            and not await self._is_cacheable(parsed, call, response)
+        ):
+            response = msgspec.structs.replace(response, mount_type="")
         if is_expensive(response):
             return await json_worker.run(_encode, response, parsed, call)
         return _encode(response, parsed, call)
+
+    async def _is_cacheable(self, parsed: VaultRequest, call: Call, response: Response) -> bool:
+        if not proxy_cache.is_checkable(parsed, call, response):
+            return False
+        return await self._has_unlimited_uses(call.token, call.remote_address)
 
 
 def _explain_unrouted(parsed: VaultRequest, route: ResolvedRoute, call: Call, error: NotFound) -> VaultResponse:
@@ -277,6 +297,10 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
     parsed = parse_request(scope["method"], path, scope["query_string"], kind, body, accept, route)
     if scope["method"] == "HEAD" or scope["raw_path"].endswith((b"/", b"%2F", b"%2f")):
         parsed = _with_read_form(parsed, scope)
+    if scope["method"] == "GET" and proxy_cache.is_from_proxy(scope):
+        parsed = msgspec.structs.replace(parsed, may_be_cached=True)
+    elif proxy_cache.is_check(scope, headers):
+        parsed = proxy_cache.as_check(parsed)
     authorization = headers.get("authorization", "")
     if authorization[:10].lower() == "negotiate " and route in _LOGIN:
         parsed.data.setdefault("authorization", authorization)  # a Kerberos ticket

@@ -82,7 +82,9 @@ class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
     data: dict[str, Any]
     help: bool = False
     read_form: str = ""
-    """See `core/mounts/read_forms.py`."""
+    """See `core/mounts/read_forms.py` and `core/reads/cache_check.py`."""
+    may_be_cached: bool = False
+    """The request is a GET from Vault Proxy."""
 
     def __repr__(self) -> str:
         return f"<VaultRequest {self.operation}>"

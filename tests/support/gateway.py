@@ -101,6 +101,7 @@ async def vault_raw_response(
     *,
     token: str = "mine",
     namespace: str = "",
+    extra_headers: tuple[tuple[bytes, bytes], ...] = (),
 ) -> tuple[int, bytes]:
     """Like `vault_json_response`, but return the raw body."""
     sent = list[Event]()
@@ -114,7 +115,7 @@ async def vault_raw_response(
     interceptor = Interceptor(meter=Meter(), runtime=Runtime(on_fatal=pytest.fail))
     unused: Any = None
     path, _, query = path.partition("?")
-    headers = [(b"x-vault-token", token.encode()), (b"x-vault-namespace", namespace.encode())]
+    headers = [(b"x-vault-token", token.encode()), (b"x-vault-namespace", namespace.encode()), *extra_headers]
     scope = {
         "method": method,
         "raw_path": f"/v1/{path}".encode(),

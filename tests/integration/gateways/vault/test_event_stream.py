@@ -6,7 +6,6 @@ import json
 import os
 import random
 import ssl
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -14,8 +13,8 @@ from typing import Any
 import pytest
 from support.released import install
 from support.running import Running, configure, eventually, eventually_passes, running_cluster
-from support.servers.vault_server import vault_command
 from support.subscriptions import SUBSCRIBE, grant
+from support.vault_process import run_vault
 from support.websocket_client import WebSocketClient, open_websocket
 from websockets.frames import Opcode
 
@@ -62,25 +61,6 @@ def subscribe(
     running: Running, node: LocalNode, path: str = PATH, token: str = ""
 ) -> contextlib.AbstractContextManager[WebSocketClient]:
     return open_websocket(f"wss://{node.api_address}/v1/{path}", token or running.token, trusted(running))
-
-
-@contextlib.contextmanager
-def run_vault(running: Running, node: LocalNode, home: Path, token: str, *arguments: str) -> Iterator[Path]:
-    """Yield the file with the output of a long-running command."""
-    environment = {
-        "HOME": str(home),
-        "VAULT_ADDR": f"https://{node.api_address}",
-        "VAULT_CACERT": str(running.cluster.ca_file.resolve()),
-        "VAULT_TOKEN": token,
-    }
-    output = home / "output"
-    with output.open("w") as file:
-        process = subprocess.Popen([vault_command(), *arguments], env=environment, cwd=home, stdout=file, stderr=file)
-    try:
-        yield output
-    finally:
-        process.kill()
-        process.wait()
 
 
 def test_every_node_sends_the_same_event_without_the_value(running: Running) -> None:

@@ -1,0 +1,33 @@
+"""Corrections of Vault Proxy's cache and of the agent."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="Vault Proxy's access check",
+        change="For a `PUT` of only the list `paths` from Vault's Go library, `sys/capabilities-self` omits `read`"
+        " where reading a KV secret would fail or the token has a use limit. It consumes no token use, and its"
+        " rejections, as by a rate limit or a locked namespace, have status 403",
+        action="In a Go program that needs only what the policies grant, use `POST`",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="Vault Proxy's cache",
+        change="Through Vault Proxy, a KV list, a backup, and a read with a parameter, wrapping, MFA, an approval or a"
+        " use-limited token have an empty `mount_type`, and are not cached",
+        action="Restart each proxy after the upgrade. Read without `version` what must be served during an outage",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="agent templates",
+        change="While one template waits for a secret, `holdfast agent` writes the others and runs their commands."
+        " While one cannot get its secret, a running program is still signaled or restarted for the others",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+)

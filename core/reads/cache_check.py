@@ -1,0 +1,117 @@
+"""`sys/capabilities-self` for a cache, which serves a secret to a token for as long as the response has "read"."""
+
+from __future__ import annotations
+
+import asyncio
+from dataclasses import dataclass
+from typing import Any
+
+from msgspec.structs import replace
+
+from holdfast.core.mounts.resolved_route import ResolvedRoute
+from holdfast.core.pipeline.admission import Admission
+from holdfast.core.pipeline.call import Call, CallKind
+from holdfast.core.pipeline.contexts import run_handler
+from holdfast.core.pipeline.inspector import Inspector
+from holdfast.core.pipeline.intake import Intake
+from holdfast.core.policy.engine import PATHS_MAX
+from holdfast.core.policy.guard import NeedsAuthorization
+from holdfast.core.policy.rules import Capability
+from holdfast.core.request import Consistency, Operation, Request, Response
+from holdfast.core.tokens import ROOT_POLICY
+from holdfast.proto.errors import Fatal, HoldfastError, NotFound, PermissionDenied
+from holdfast.storage.transaction import Transaction
+
+CACHE_CHECK = "check of cached secrets"
+"""The `Request.needs` of such a request. Its only parameter is `paths`, a list of strings that is not empty."""
+
+_READS_MAX = 8
+"""The number of paths that are checked before yielding to other tasks. Each can decrypt a secret of 1 MiB."""
+
+
+@dataclass(eq=False, repr=False)
+class CacheCheck:
+    """Runs the read of each KV path, and discards its response. Nothing is committed or passed to another node."""
+
+    intake: Intake
+    admission: Admission
+    inspector: Inspector
+
+    async def serve(self, request: Request) -> Response:
+        """Return the token's capabilities, without "read" wherever a cache must stop serving it."""
+        call = self.intake.accept(replace(request, needs=""), kind=CallKind.STREAM)
+        await self.intake.apply_rate_limit(call)
+        await self.intake.catch_up(call)
+        return await self.intake.audited(call, self._check_all(call))
+
+    async def _check_all(self, call: Call) -> Response:
+        paths = list(dict.fromkeys(call.request.data["paths"]))
+        data: dict[str, Any] = {}
+        warnings: tuple[str, ...] = ()
+        for first in range(0, len(paths), PATHS_MAX):
+            part = paths[first : first + PATHS_MAX]
+            query = replace(call, request=replace(call.request, data={"paths": part}))
+            granted = await self.intake.committer.current(query, self._query_capabilities)
+            assert granted.data is not None
+            call.network_rule_counted = True
+            warnings = warnings or granted.warnings
+            for index, path in enumerate(part):
+                if index % _READS_MAX == 0:
+                    await asyncio.sleep(0)
+                data[path] = await self._confirm(call, path, granted.data[path])
+        self.intake.gate()  # reads that failed because the node was sealed say nothing about the token
+        if len(paths) == 1:
+            data["capabilities"] = data[paths[0]]
+        return Response(data=data, warnings=warnings)
+
+    async def _query_capabilities(self, call: Call, txn: Transaction) -> Response:
+        try:
+            admitted = await self.admission.admit(call, txn)
+        except NeedsAuthorization:
+            raise PermissionDenied(
+                "permission denied: a policy requires MFA or an approval for this path, which a cache cannot provide:"
+                " remove that condition, or send the request with POST"
+            ) from None
+        call.trail.decided()
+        return await run_handler(admitted)
+
+    async def _confirm(self, call: Call, path: str, capabilities: list[str]) -> list[str]:
+        """Return the capabilities that policies grant on a path, without "read" if the read fails."""
+        is_root = ROOT_POLICY in capabilities
+        if not (is_root or Capability.READ in capabilities):
+            return capabilities
+        route = await self._resolve(call.request.namespace, path.strip("/"))
+        if route.engine != "kv" or await self._may_serve(call, route):
+            return capabilities
+        granted: set[str] = set(Capability if is_root else capabilities)
+        return sorted(granted - {Capability.READ, Capability.DENY}) or [Capability.DENY]
+
+    async def _resolve(self, namespace: str, path: str) -> ResolvedRoute:
+        """Vault Proxy prefixes a path with its client's namespace, even "root", and may send its own beside it."""
+        route = await self.inspector.resolve(namespace, path, Consistency.STALE)
+        if route.engine:
+            return route
+        return await self.inspector.resolve("", path.removeprefix("root/"), Consistency.STALE)
+
+    async def _may_serve(self, call: Call, route: ResolvedRoute) -> bool:
+        request = replace(
+            call.request, operation=Operation.READ, namespace=route.namespace, path=route.path, data={}, as_stored=True
+        )
+        try:
+            read = self.intake.accept(request, call.deadline, CallKind.STREAM)
+            read.network_rule_counted = True  # the report of network rules counts only real requests
+            return await self.intake.committer.current(read, self._read)
+        except Fatal:
+            raise
+        except NotFound as error:  # a secret that does not exist has no restriction, unlike one without its key
+            return not error.details
+        except (HoldfastError, NeedsAuthorization):
+            return False
+
+    async def _read(self, call: Call, txn: Transaction) -> bool:
+        admitted = await self.admission.admit(call, txn)
+        if admitted.route.spec.writes or admitted.token.entry.num_uses:
+            return False
+        data = (await run_handler(admitted)).data or {}
+        is_deleted = data.keys() == {"data", "metadata"} and data["data"] is None
+        return not is_deleted

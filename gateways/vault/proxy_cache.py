@@ -1,0 +1,74 @@
+"""Keeps the static secret cache of Vault Proxy from outliving a token's access. Pure.
+
+The proxy caches the response to a GET if its `mount_type` is "kv", by path, for all tokens that got such a response. At
+an interval it sends each token's paths to `sys/capabilities-self`, and stops serving those without "read". By default
+it ignores every error of that check, unless the message has "permission denied".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import msgspec
+
+from holdfast.core.mounts.resolved_route import Routes
+from holdfast.core.reads.cache_check import CACHE_CHECK
+from holdfast.core.request import Operation, Response
+from holdfast.gateways.asgi import Scope
+from holdfast.gateways.common.call import Call
+from holdfast.gateways.vault.requests import VaultRequest
+from holdfast.proto.errors import Cancelled, HoldfastError, PermissionDenied, Unauthenticated, Unavailable
+
+_BACKUP = Routes("kv: backup/{path...}")
+
+_OTHER_CALLERS_FIELDS = ("namespace", "path", "paths", "sources", "token")
+"""An error about one of these parameters shows that the request was not the proxy's."""
+
+
+def is_from_proxy(scope: Scope) -> bool:
+    """Return whether Vault Proxy has passed on a client's request."""
+    return b"Vault Proxy" in _user_agent(scope)
+
+
+def is_check(scope: Scope, headers: Mapping[str, str]) -> bool:
+    """Return whether a request has the method, path and headers of the proxy's check.
+
+    The proxy does not name itself in this request, so another program that uses Vault's Go library can send the same.
+    """
+    return (
+        scope["raw_path"] == b"/v1/sys/capabilities-self"
+        and scope["method"] == "PUT"
+        and (b"Go-http-client/" in _user_agent(scope) or is_from_proxy(scope))
+        and any(name == b"x-vault-request" for name, _ in scope["headers"])
+        and not (headers.get("wrap_ttl") or headers.get("mfa"))
+    )
+
+
+def as_check(parsed: VaultRequest) -> VaultRequest:
+    """Mark such a request for `core/reads/cache_check.py`, unless it has more than a list of paths."""
+    paths = parsed.data.get("paths")
+    if len(parsed.data) != 1 or not isinstance(paths, list) or set(map(type, paths)) != {str} or not all(paths):
+        return parsed
+    return msgspec.structs.replace(parsed, read_form=CACHE_CHECK)
+
+
+def as_denial(error: HoldfastError) -> HoldfastError:
+    """Return an error of the check in a form that ends the token's cached access. An outage does not end it.
+
+    The status must change too: the proxy retries 429 and 5xx until its own timeout, which it then ignores.
+    """
+    is_outage = isinstance(error, Unavailable) and not isinstance(error, Cancelled)
+    if is_outage or isinstance(error, Unauthenticated | PermissionDenied) or error.field in _OTHER_CALLERS_FIELDS:
+        return error
+    return PermissionDenied(f"permission denied: the token's access could not be confirmed: {error.message}")
+
+
+def is_checkable(parsed: VaultRequest, call: Call, response: Response) -> bool:
+    """Return whether the check, which knows only the token and the path, can repeat a KV request."""
+    if parsed.route.is_versioned_kv and parsed.route in _BACKUP:
+        return False
+    return parsed.operation is Operation.READ and not (parsed.data or call.mfa or response.wrap_info)
+
+
+def _user_agent(scope: Scope) -> bytes:
+    return b" ".join(value for name, value in scope["headers"] if name == b"user-agent")
