@@ -75,7 +75,3 @@ def successor(prefix: bytes) -> bytes | None:
     """Return the smallest byte string above all strings that start with `prefix`, or None if there is none."""
     stripped = prefix.rstrip(b"\xff")
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else None
-
-
-RESTORE_ID_KEY = cluster_key("restore-id")
-"""The key of a value that every snapshot restore changes. Releases up to 0.6.0 neither write nor read it."""

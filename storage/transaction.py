@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
 from holdfast.proto.errors import InvalidArgument
-from holdfast.storage import compatibility, envelope
+from holdfast.storage import compatibility, envelope, restore_id
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import (
     MAX_BATCH_BYTES,
@@ -261,6 +261,10 @@ class Transaction:
         """Return the committed value of an unencrypted record (`cluster_key`), or None. It is not a precondition."""
         record = await self._reader.get(key)
         return None if record is None else record.value
+
+    async def restore_id(self) -> bytes:
+        """Return the ID of the last snapshot restore, or empty bytes. It is not a precondition."""
+        return restore_id.decode(await self._reader.get(restore_id.KEY))
 
     def delete_in_clear(self, key: bytes) -> None:
         """Delete an unencrypted record (`cluster_key`), if it exists."""

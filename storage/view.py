@@ -6,7 +6,6 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from holdfast.storage.keys import RESTORE_ID_KEY
 from holdfast.storage.paths import local_path
 
 if TYPE_CHECKING:
@@ -36,9 +35,9 @@ class View:
         """The path of the subtree."""
         return self._prefix
 
-    async def restore_id(self) -> bytes | None:
-        """Return the ID of the cluster's last snapshot restore, if it had one."""
-        return await self._transaction.get_in_clear(RESTORE_ID_KEY)
+    async def restore_id(self) -> bytes:
+        """Return the ID of the last snapshot restore, or empty bytes."""
+        return await self._transaction.restore_id()
 
     def get(self, path: str) -> Coroutine[Any, Any, bytes | None]:
         return self._transaction.get(f"{self._prefix}/{path}")  # not awaited here, to save a coroutine

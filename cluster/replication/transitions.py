@@ -52,7 +52,7 @@ from holdfast.proto.errors import (
     Sealed,
     Unavailable,
 )
-from holdfast.storage import compatibility
+from holdfast.storage import compatibility, restore_id
 from holdfast.storage.batch import Batch, Put, Replicated
 
 EPOCH_REVISIONS = 2**32
@@ -393,6 +393,8 @@ class Transitions(Secondaries):
         timeline = timelines.promoted(timelines.own(state), timelines.received(state, self._receiver.bookmark))
         at_top = top_position.promotion_puts(state, part)
         puts, deletes = (timelines.put(timelines.OWN_KEY, timeline), *at_top), () if at_top else (BOOKMARK_KEY,)
+        if held.epoch:  # otherwise the data is from this cluster's own restore, or from before it was a secondary
+            puts += restore_id.promotion_puts(state.get(restore_id.KEY), state.restored_at)
         stored = await self._store(promoted, Batch(puts=puts, deletes=deletes, replicated=above))
         self._reporter.resume()
         _log.warning("replication_promoted", epoch=promoted.epoch.number, revision=held.revision, went_back=held.behind)

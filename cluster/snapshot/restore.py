@@ -36,11 +36,11 @@ from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.proto.errors import Conflict, Corruption, FailedPrecondition, Fatal, HoldfastError, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader
-from holdfast.storage import compatibility
+from holdfast.storage import compatibility, restore_id
 from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.keyring import Keyring, split_link
-from holdfast.storage.keys import CLEAR_NAMES_END, RESTORE_ID_KEY
+from holdfast.storage.keys import CLEAR_NAMES_END
 
 BARRIER_TIMEOUT_S = 10.0
 APPLY_TIMEOUT_S = 120.0
@@ -203,7 +203,7 @@ class Restorer:
                 barrier = None if restoration.replace_keys else self._seal.barrier
                 amendments = await self._compare(spool.path(restoration.sha256), keyring, barrier)
         records = dict(amendments.records)
-        markers = [Put(RESTORE_ID_KEY, hashlib.sha256(state.applied.digest + restoration.sha256).digest())]
+        markers = [restore_id.restore_put(state.applied.digest, restoration.sha256)]
         if not amendments.is_complete or state.get(UNCOMPARED_KEY) is not None:
             _log.warning("restore_not_compared")
             markers.append(Put(UNCOMPARED_KEY, head.metadata.created.encode()))

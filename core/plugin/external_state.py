@@ -27,6 +27,8 @@ Adopt = Callable[[HandlerContext, StorageView, str, R | None, R], Awaitable[None
 class ServedPassword(Generic[R]):
     """Lets the repair ensure that a password which clients read works."""
 
+    fields: tuple[str, ...]
+    """The fields that `adopt` takes from the newer record. They are reverted if its password is rejected."""
     log_in: Callable[[HandlerContext, StorageView, R, Deadline], Awaitable[None]]
     """Logs in once with a record's password. Raises LoginRejected, or another error if it cannot tell."""
     begin_rotation: Callable[[HandlerContext, StorageView, str], Awaitable[SideEffect]]

@@ -14,7 +14,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
-from holdfast.core.plugin.external_state import RotatedRecords
+from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone, SideEffect, SideEffectContext
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.restore.records import PREFIX, ChangedPassword, Declarations, fingerprint
@@ -49,12 +49,13 @@ class PasswordRepair:
         name = self._change.name
         view = txn.view(self._change.mount.prefix)
         newer = records.decoded(declared.record_type, self._change.newer)
+        restored = await self._stored(txn)
         if newer is not None and declared.adopt is not None:
-            await declared.adopt(ctx, view, name, await self._stored(txn), newer)
+            await declared.adopt(ctx, view, name, restored, newer)
         elif declared.rotate is not None:
-            await declared.rotate(ctx, view, name, await self._stored(txn))
+            await declared.rotate(ctx, view, name, restored)
         if declared.served is not None:
-            return await self._confirm_or_rotate(ctx, txn, is_known=newer is not None and not declared.pending(newer))
+            return await self._confirm_or_rotate(ctx, txn, restored, newer)
         if declared.verify is not None:
             async with self._calling():
                 await declared.verify(await self._stored(txn), Deadline(_TIMEOUT_S))
@@ -97,21 +98,20 @@ class PasswordRepair:
         self._tenant = Tenant(place.scope.path, place.path)
         return replace(self._ctx, make_password=partial(generate_password, txn, place.scope, self._ctx.random_bytes))
 
-    async def _confirm_or_rotate(self, ctx: HandlerContext, txn: Transaction, *, is_known: bool) -> str | SideEffect:
+    async def _confirm_or_rotate(
+        self, ctx: HandlerContext, txn: Transaction, restored: Any, newer: Any
+    ) -> str | SideEffect:
         assert self._declared.served is not None
-        if is_known:
+        if newer is not None and self._declared.password(newer):
             failure = await self._test_login(txn)
-            if failure is None:
-                txn.delete(self._path)
-                return ""
-            if _cause(failure).retryable:
+            if failure is not None and _cause(failure).retryable:
                 raise failure
-            if not isinstance(failure, LoginRejected):
-                await self._keep_open(txn, newer=self._change.newer)
-                return (
-                    f"the newer password is stored, but its login cannot be tested ({_cause(failure).message}): test it"
-                    " yourself, then dismiss the finding or rotate the password"
-                )
+            if isinstance(failure, LoginRejected):
+                await self._revert(txn, restored)
+            elif not self._declared.pending(newer):
+                return await self._conclude(txn, failure, "the newer password is stored")
+        elif newer is not None:
+            await self._revert(txn, restored)
         await self._keep_open(txn, newer=None)  # the next attempt does not test a rejected password again
         view = txn.view(self._change.mount.prefix)
         before = txn.savepoint()
@@ -125,15 +125,32 @@ class PasswordRepair:
         self._until = Deadline(_TIMEOUT_S)  # a side effect's deadline counts from its intent
         return rotation
 
+    async def _revert(self, txn: Transaction, restored: Any) -> None:
+        """Serve the restored password until the rotation succeeds. It works if the server was restored too."""
+        assert self._declared.served is not None
+        if restored is not None:
+            reverted = with_fields(await self._stored(txn), restored, *self._declared.served.fields)
+            records.save(txn, self._change.path, reverted)
+
     async def _confirm_rotation(self, txn: Transaction) -> str:
-        """Where no login can be tested, the server's confirmation of the change is enough."""
-        if await self._stored(txn) is not None and isinstance(await self._test_login(txn), LoginRejected):
+        failure = None if await self._stored(txn) is None else await self._test_login(txn)
+        if isinstance(failure, LoginRejected):
             return (
                 "it was rotated, but the server rejects the new password too: check the role's statements, and that"
                 " the account may log in from this node"
             )
-        txn.delete(self._path)
-        return ""
+        return await self._conclude(txn, failure, "it was rotated")
+
+    async def _conclude(self, txn: Transaction, failure: Failure | None, done: str) -> str:
+        """End the finding after a successful login. Otherwise the next attempt tests the stored password again."""
+        if failure is None:
+            txn.delete(self._path)
+            return ""
+        await self._keep_open(txn, newer=await txn.get(self._change.path))
+        return (
+            f"{done}, but its login cannot be tested ({_cause(failure).message}): test it yourself, then dismiss the"
+            " finding or rotate the password"
+        )
 
     async def _test_login(self, txn: Transaction) -> Failure | None:
         """Log in with the stored password."""

@@ -12,7 +12,7 @@ from support.credentials_sim.environment import Link, real_drivers
 from support.credentials_sim.releases import current
 from support.credentials_sim.servers import INITIAL_PASSWORD, Server, running_servers
 from support.restored_sites import read, repair, reported, restore, run_with_plugins, save
-from support.simulated_sites import Site
+from support.simulated_sites import DR, PERFORMANCE, Site
 
 from holdfast.auth.ldap import LdapMethod
 from holdfast.engines.database import DatabaseEngine
@@ -304,3 +304,87 @@ def test_drill_leaves_a_restored_rotation_alone(mount: Mount) -> None:
         assert mount.accepts("reset")
 
     mount.run(test, 2)
+
+
+async def fail_over(site: Site, target: Site, base: str = DR) -> None:
+    """Promote the secondary once it has everything."""
+    index = (await site.status(base))["last_index"]
+    await target.until(lambda status: status["whole"] and status["last_index"] >= index, base)
+    site.cluster.crash()
+    promote = target.recover if base == DR else target.write
+    await promote(f"{base}/secondary/promote", force=True)
+
+
+@pytest.mark.parametrize("base", [DR, PERFORMANCE], ids=["DR", "performance"])
+def test_promoted_secondary_sets_no_restored_password(mount: Mount, base: str) -> None:
+    async def test(site: Site, target: Site) -> None:
+        await target.follow(site, base)
+        await mount.interrupt(site, "m/rotate-root/main")
+        snapshot = await save(site)
+        mount.server.set_password(mount.admin, INITIAL_PASSWORD)
+        await restore(site, snapshot)
+        await fail_over(site, target, base)
+        await asyncio.sleep(SETTLE_S)
+        assert mount.server.logs_in(mount.admin, INITIAL_PASSWORD)
+
+    mount.run(test, 2)
+
+
+@pytest.mark.parametrize("restored", ["primary", "secondary"])
+def test_promoted_secondary_finishes_a_rotation_from_after_a_restore(mount: Mount, restored: str) -> None:
+    async def test(site: Site, target: Site) -> None:
+        rewound = site if restored == "primary" else target
+        await restore(rewound, await save(rewound))
+        await target.follow(site)
+        await mount.interrupt(site, "m/rotate-root/main")
+        mount.server.set_password(mount.admin, INITIAL_PASSWORD)
+        await fail_over(site, target)
+        await asyncio.sleep(SETTLE_S)
+        assert not mount.server.logs_in(mount.admin, INITIAL_PASSWORD)
+
+    mount.run(test, 2)
+
+
+@pytest.mark.parametrize("is_pending", [False, True])
+def test_failed_repair_keeps_a_restored_password_that_works(mount: Mount, is_pending: bool) -> None:
+    async def test(site: Site, _target: Site) -> None:
+        restored = await mount.served(site)
+        snapshot = await save(site)
+        await mount.rotate(site)
+        if is_pending:
+            await mount.interrupt(site, "m/rotate-role/app")
+        await restore(site, snapshot)
+        mount.server.set_password(mount.user, restored)  # the database was restored too
+        await mount.write_role(site, rotation_statements="FAIL")
+        assert "rotation failed" in str(await repair(site))
+        assert mount.accepts(await mount.served(site))
+
+    mount.run(test)
+
+
+def test_failed_repair_keeps_the_working_password_of_a_failing_rotation(mount: Mount) -> None:
+    async def test(site: Site, _target: Site) -> None:
+        snapshot = await save(site)
+        newer = await mount.rotate(site)
+        await mount.interrupt(site, "m/rotate-role/app")
+        mount.server.set_password(mount.user, newer)
+        await restore(site, snapshot)
+        await mount.write_role(site, rotation_statements="FAIL")
+        await repair(site)
+        assert mount.accepts(await mount.served(site))
+
+    mount.run(test)
+
+
+def test_finding_remains_if_the_rotated_account_cannot_log_in(mount: Mount) -> None:
+    async def test(site: Site, _target: Site) -> None:
+        await mount.write_role(site, rotation_statements="""ALTER ROLE "{{name}}" NOLOGIN PASSWORD '{{password}}'""")
+        snapshot = await save(site)
+        await site.cluster.request("delete", mount.role, token=site.token)
+        await restore(site, snapshot)
+        assert "cannot be tested" in str(await repair(site))
+        rotated = await mount.served(site)
+        assert "cannot be tested" in str(await repair(site))
+        assert await mount.served(site) == rotated
+
+    mount.run(test)

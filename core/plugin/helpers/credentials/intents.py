@@ -25,8 +25,9 @@ LogIn = Callable[[str, Deadline], Awaitable[None]]
 
 async def is_restored(view: StorageView, path: str) -> bool:
     """Return whether a record's unfinished change began before the last restore."""
-    began_under = await view.get(_intent_path(path))
-    return began_under == _ADOPTED or await _restore_id(view) not in (None, began_under)
+    began_under = await view.get(_intent_path(path)) or b""
+    restore_id = await _restore_id(view)  # a promoted cluster has only the start of its former primary's
+    return began_under == _ADOPTED or not began_under.startswith(restore_id)
 
 
 async def mark_current(view: StorageView, path: str) -> None:
@@ -85,9 +86,9 @@ def end_restored_rotation(
     return SideEffect(do=do, forget=discard_intent, destination=destination)
 
 
-async def _restore_id(view: StorageView) -> bytes | None:
+async def _restore_id(view: StorageView) -> bytes:
     read = getattr(view, "restore_id", None)  # it is not part of the plugin contract
-    return None if read is None else await read()
+    return b"" if read is None else await read()
 
 
 def _intent_path(path: str) -> str:

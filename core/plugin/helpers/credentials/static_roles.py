@@ -50,6 +50,7 @@ class StaticRoles(Folder[R], Generic[R, S]):
         self.run_step = self._rotation.run_step
         self.expedite = self._rotation.expedite
         self.attention = check_records(f"{path}/", kind, self._inspect)
+        self._password_fields = ("password", "rotated", *self.history_fields)
         self.rotated_records = RotatedRecords(
             path=f"{path}/",
             record_type=kind,
@@ -59,13 +60,15 @@ class StaticRoles(Folder[R], Generic[R, S]):
             account=self._account,
             rotated_at=lambda role: role.rotated,
             adopt=self._adopt_newer,
-            served=ServedPassword(log_in=self._test_login, begin_rotation=self._begin_rotation),
+            served=ServedPassword(
+                fields=self._password_fields, log_in=self._test_login, begin_rotation=self._begin_rotation
+            ),
         )
 
     async def _adopt_newer(self, ctx: HandlerContext, view: StorageView, name: str, stored: R | None, newer: R) -> None:
         """Store the password from before a restore. Only a rotation that has begun since then continues."""
         now = ctx.now.timestamp()
-        role = with_fields(stored, newer, "password", "rotated", *self.history_fields)
+        role = with_fields(stored, newer, *self._password_fields)
         role = msgspec.structs.replace(role, reapply_at=0)
         is_restored = role.intended <= newer.intended or await intents.is_restored(view, f"{self.path}/{name}")
         if is_restored or not role.next_password:
