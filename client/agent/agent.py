@@ -151,6 +151,10 @@ class Agent:
         self._began_s = 0.0
         self._is_pending = False
         """A template awaits a response, so the last iteration did not complete its attempt."""
+        self._extra_paths: dict[AgentTemplate, set[str]] = {}
+        """The files of `writeToFile` in each template's last rendering."""
+        self._incomplete_paths: set[str] = set()
+        """Those of the pending templates. Writing only the other templates' parts would damage them."""
         self._logging_in = False
         self._pending_sinks: list[Sink] = []
         self._files_changed = False
@@ -605,11 +609,14 @@ class Agent:
         renderings: list[Rendering] = []
         problems: list[HoldfastError] = []
         self._is_pending = False
+        self._incomplete_paths = set()
         for template in self._templates:
             try:
                 renderings.append(template.render())
+                self._extra_paths[template] = {write.path for write in renderings[-1].writes}
             except Pending:
                 self._is_pending = True
+                self._incomplete_paths.update(self._extra_paths.get(template, ()))
             except IncompleteCertificate as incomplete:
                 self._secrets.discard_certificate(incomplete)
                 return self._render_templates()  # earlier templates may have used that certificate
@@ -628,7 +635,7 @@ class Agent:
         changed = set()
         for path, writes in by_path.items():
             try:
-                if self._extra_files.write(writes):
+                if path not in self._incomplete_paths and self._extra_files.write(writes):
                     log.info("wrote %s", path)
                     changed.add(path)
             except LocalError as error:

@@ -20,8 +20,6 @@ unless a request takes longer."""
 
 _UNAVAILABLE = (Unavailable, OutcomeUnknown)
 
-_PROBE = "probe"
-
 
 class Pending(Exception):
     """A request continues in the background. A later cycle gets its result."""
@@ -43,6 +41,9 @@ class Fetcher:
     An error or a timeout does not show whether the cluster or only one mount's server is down. So after either, `probe`
     is sent before any new request. If it fails too, the remaining requests fail without being sent.
 
+    The cycle waits for a slow request until the probe overtakes it. If the whole cluster is slow, no other template
+    could proceed, and a template's first secrets could be due again before its last one arrives.
+
     probe: sends a request that needs only the cluster.
     on_result: called from any thread when a pending request has ended.
     """
@@ -56,6 +57,7 @@ class Fetcher:
         self._on_result = on_result
         self._lock = threading.Lock()
         self._requests: dict[Hashable, _Request] = {}
+        self._outage: HoldfastError | None = None
         self._reset()
 
     def begin(self, *, retry: bool = False) -> None:
@@ -64,6 +66,7 @@ class Fetcher:
         Otherwise two slow failures would keep restarting each other, without any backoff.
         """
         self.has_pending = False
+        self._wait_s = WAIT_S
         arrived = [request for request in self._requests.values() if request.is_late and request.is_done]
         retry = retry or not arrived
         if retry:
@@ -80,43 +83,9 @@ class Fetcher:
         """Return the result of `send`, or raise its error or Pending."""
         if key not in self._requests:
             self._check_cluster()
-        return self._fetch(key, send, needs_only_cluster=needs_only_cluster)
-
-    def discard(self, key: Hashable) -> None:
-        """Ignore the result of a request that has been sent."""
-        self._requests.pop(key, None)
-
-    def discard_all(self) -> None:
-        """Ignore the results of all requests that have been sent."""
-        self._requests.clear()
-        self._reset()
-
-    def _reset(self) -> None:
-        self._wait_s = WAIT_S
-        self._suspects_outage = False
-        self._has_probed = False
-        self._outage: HoldfastError | None = None
-
-    def _check_cluster(self) -> None:
-        """Raise Unavailable during an outage of the cluster, and Pending until that is known."""
-        if self._outage is not None:
-            raise Unavailable(self._outage.message)
-        if self._has_probed or not self._suspects_outage:
-            return
-        try:
-            self._fetch(_PROBE, self._probe, needs_only_cluster=True)
-        except _UNAVAILABLE:
-            raise
-        except HoldfastError:
-            pass  # the cluster has responded
-        self._has_probed = True
-
-    def _fetch(self, key: Hashable, send: Callable[[], T], *, needs_only_cluster: bool) -> T:
-        if key not in self._requests:
             self._requests[key] = self._start(send)
         request = self._requests[key]
         if request.is_late:
-            self._suspects_outage = True
             self.has_pending = True
             raise Pending
         if isinstance(request.error, _UNAVAILABLE):
@@ -131,6 +100,37 @@ class Fetcher:
         result: T = request.result
         return result
 
+    def discard(self, key: Hashable) -> None:
+        """Ignore the result of a request that has been sent."""
+        self._requests.pop(key, None)
+
+    def discard_all(self) -> None:
+        """Ignore the results of all requests that have been sent."""
+        self._requests.clear()
+        self._reset()
+
+    def _reset(self) -> None:
+        self._wait_s = WAIT_S
+        self._suspects_outage = False
+        self._has_probed = False
+        self._outage = None
+
+    def _check_cluster(self) -> None:
+        """Raise Unavailable during an outage of the cluster."""
+        if self._outage is None and self._suspects_outage and not self._has_probed:
+            probe = _Request()
+            self._run(probe, self._probe)
+            self._record_probe(probe)
+        if self._outage is not None:
+            raise Unavailable(self._outage.message)
+
+    def _record_probe(self, probe: _Request) -> None:
+        self._has_probed = True
+        if isinstance(probe.error, _UNAVAILABLE):
+            self._outage = probe.error
+        elif probe.error is not None and not isinstance(probe.error, HoldfastError):
+            raise probe.error
+
     def _start(self, send: Callable[[], object]) -> _Request:
         request = _Request()
         if self.is_blocking:
@@ -139,11 +139,23 @@ class Fetcher:
         began_s = time.monotonic()
         threading.Thread(target=self._run, args=(request, send), daemon=True).start()
         request.done.wait(self._wait_s)
+        if self._wait_s > 0 and not request.is_done:
+            self._wait_until_overtaken(request)
         with self._lock:
             request.is_late = not request.is_done
         if request.is_late or isinstance(request.error, _UNAVAILABLE):
             self._wait_s -= time.monotonic() - began_s
         return request
+
+    def _wait_until_overtaken(self, request: _Request) -> None:
+        """Send a probe, and wait until it ends or the cluster has served the request."""
+        probe = _Request(done=request.done)
+        threading.Thread(target=self._run, args=(probe, self._probe), daemon=True).start()
+        while not probe.is_done:
+            if request.is_done and not isinstance(request.error, _UNAVAILABLE):
+                return
+            request.done.wait()
+        self._record_probe(probe)
 
     def _run(self, request: _Request, send: Callable[[], object]) -> None:
         try:

@@ -108,7 +108,7 @@ def test_lease_survives_short_outage(problem: HoldfastError) -> None:
     assert cluster.count("db/creds") == 1
     assert secrets.due_s == 61 + RETRY_S
     cluster.now = 89
-    with pytest.raises(type(problem)):
+    with pytest.raises(Unavailable):
         turn(secrets)
     turn(secrets)
     assert cluster.count("db/creds") == 2
@@ -228,6 +228,62 @@ def test_slow_request_is_sent_once_and_is_neither_a_failure_nor_a_success(
     while agent._run_once() is None:
         agent._wakeup.wait()
     assert ((tmp_path / "slow").read_text(), cluster.count("db/slow")) == ("x", 1)
+
+
+def test_slow_cluster_renders_a_template_whose_secrets_take_longer_than_their_interval(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fetcher, "WAIT_S", 0.01)
+    probes = threading.Semaphore(0)
+    finished = threading.Event()
+
+    def respond_before_probe(path: str, _data: Any = None) -> LogicalResponse:
+        if path == "sys/internal/ui/mounts":
+            probes.release()
+            finished.wait(60)
+        else:
+            probes.acquire(timeout=60)
+            cluster.now += 1000
+        return LogicalResponse({"password": "x"})
+
+    cluster = Cluster()
+    contents = '{{ (secret "db/a").Data.password }}{{ (secret "db/b").Data.password }}'
+    template = {"contents": contents, "destination": f"{tmp_path}/both"}
+    agent = agent_of(cluster, tmp_path, template=[template], exit_after_auth=True)
+    agent._secrets._client.logical.read = respond_before_probe
+    code = agent._run_once()
+    finished.set()
+    assert code == 0
+    assert (tmp_path / "both").read_text() == "xx"
+
+
+@pytest.mark.parametrize("names", [("slow", "fast"), ("fast", "slow")])
+def test_file_that_two_templates_write_stays_whole_while_one_is_pending(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, names: tuple[str, str]
+) -> None:
+    monkeypatch.setattr(fetcher, "WAIT_S", 60)
+    bundle = tmp_path / "bundle"
+    templates = [
+        {
+            "contents": f'{{{{ (secret "db/{name}").Data.password | writeToFile "{bundle}" "" "" "0600" "{flag}" }}}}',
+            "destination": f"{tmp_path}/{name}",
+        }
+        for name, flag in zip(names, ("", "append"), strict=True)
+    ]
+    cluster = Cluster(**{"db/slow": LogicalResponse({"password": "x"}), "db/fast": lease(9000)})
+    agent = agent_of(cluster, tmp_path, template=templates)
+    agent._run_once()
+    monkeypatch.setattr(fetcher, "WAIT_S", 0)
+    release = threading.Event()
+    cluster.answers["db/slow"] = lambda: release.wait(60) and lease(90, password="y")
+    cluster.now = 1000
+    agent._run_once()
+    release.set()
+    assert bundle.read_text() == "xx"
+    while agent._is_pending:
+        agent._wakeup.wait()
+        agent._run_once()
+    assert sorted(bundle.read_text()) == ["x", "y"]
 
 
 def test_pending_lease_of_a_replaced_token_is_not_used(monkeypatch: pytest.MonkeyPatch) -> None:
