@@ -2,14 +2,18 @@
 
 import os
 import re
+import shutil
+from pathlib import Path
 
 import pytest
+from support.races.steps import delete, read, write
 from support.release_comparison.comparison import Result, compare_releases
 from support.release_comparison.installation import BUILD
-from support.release_comparison.sequences import AREAS, shorten
-from support.released import LAST_RELEASE
+from support.release_comparison.sequences import AREAS, RequestSequence, shorten
+from support.released import LAST_RELEASE, source_path
 
 from holdfast.client.upgrade import corrections
+from holdfast.client.upgrade.corrections.declaration import Difference
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
@@ -43,6 +47,35 @@ def test_every_difference_is_an_addition_or_a_declared_correction(seed: int) -> 
 def test_release_does_not_differ_from_itself() -> None:
     with compare_releases(LAST_RELEASE, LAST_RELEASE) as comparison:
         assert_no_findings(comparison.run(2), 2)
+
+
+@pytest.mark.exhaustive
+def test_wider_access_is_found_after_a_declared_rejection(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    sources = {"original": source_path("0.6.0"), "changed": tmp_path / "src"}
+    shutil.copytree(sources["original"].parent, tmp_path, symlinks=True, dirs_exist_ok=True)
+    for name, before, after in (
+        ("engines/totp/engine.py", "not in (6, 8)", "!= 6"),
+        ("engines/totp/engine.py", "captures=_KEYS.captures,", "captures=_KEYS.captures, unauthenticated=True,"),
+        ("core/policy/acl.py", "Operation.DELETE: Capability.DELETE", "Operation.DELETE: Capability.READ"),
+    ):
+        file = tmp_path / name
+        file.write_text(file.read_text().replace(before, after))
+    monkeypatch.setattr("support.release_comparison.installation.source_path", sources.get)
+    monkeypatch.setattr("support.release_comparison.comparison._ROUNDS", 2)
+    steps = [
+        write("sys/mounts/totp", type="totp"),
+        write("totp/keys/long", key="A" * 32, digits=8),
+        read("totp/keys/long"),
+        write("totp/keys/short", key="A" * 32),
+        read("totp/code/short"),
+        delete("totp/keys/short"),
+    ]
+    sequence = RequestSequence(area="totp", vault_mode=False, namespace="team", steps=steps, upgrade_at=0)
+    rejection = Difference(request="POST totp/keys/long", field="status", after="400")
+    with compare_releases("original", "changed") as comparison:
+        (result,) = comparison.run(1, [rejection], ["totp"], lambda _: [sequence])
+    found = [(finding.request, finding.widens_access) for finding in result.findings]
+    assert found == [("GET totp/code/short", True), ("DELETE totp/keys/short", True)]
 
 
 @pytest.mark.exhaustive

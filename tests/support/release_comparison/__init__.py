@@ -4,7 +4,7 @@
     sequences.py        draws the sequences from the samples, and from scripts.py where there are none
     variations.py       varies samples with the parameters that the older release declares
     player.py           sends a sequence, and tries each token that it receives
-    fields.py           flattens a response
+    fields.py           flattens a response, with what credentials.py finds inside its keys and certificates
     judge.py            finds the differences, and accepts additions and declared corrections
     installation.py     a release's node and command, in a network that has only loopback
     node_main.py        starts the node, and relay_main.py is its client. Both run with the release's code

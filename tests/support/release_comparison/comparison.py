@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from support.release_comparison.installation import AZURE_DOMAIN, Installation
-from support.release_comparison.judge import Finding, Run, find_undeclared
-from support.release_comparison.player import ClientState, Player
+from support.release_comparison.judge import Finding, Run, find_diverging_writes, find_undeclared
+from support.release_comparison.player import ClientState, Player, create_restricted_tokens
 from support.release_comparison.sequences import AREAS, RequestSequence, draw_sequences
 from support.release_comparison.variations import Declarations
 from support.running import configure, eventually
@@ -72,18 +72,27 @@ class Comparison:
         self, seed: int, declared: Sequence[Difference] = (), areas: Sequence[str] = AREAS, select: Selection = list
     ) -> list[Result]:
         results = self._write_directory(seed, areas, select)
-        self._run_copy(self._older, results)
-        suspects = results
-        for _ in range(_ROUNDS):
+        pending = results
+        while pending:
+            self._judge(pending, results, declared)
+            pending = [one for one in pending if not one.findings and find_diverging_writes(one.older, one.newer)]
+            for one in pending:  # an accepted difference has ended the sequence, so compare the rest without it
+                one.state.omitted |= find_diverging_writes(one.older, one.newer)
+                one.older.clear()
+                one.newer.clear()
+        return results
+
+    def _judge(self, suspects: list[Result], results: list[Result], declared: Sequence[Difference]) -> None:
+        for number in range(_ROUNDS):
             is_isolated = all(one.sequence.namespace for one in suspects)  # the root namespace sees the others
-            for node in (self._older, self._newer):
+            nodes = (self._older, self._newer) if number else (self._older, self._older, self._newer)
+            for node in nodes:
                 self._run_copy(node, suspects if is_isolated else results)
             for one in suspects:
                 one.findings = find_undeclared(one.older, one.newer, declared, vault_mode=one.sequence.vault_mode)
             suspects = [one for one in suspects if one.findings]
             if not suspects:
                 break
-        return results
 
     def _write_directory(self, seed: int, areas: Sequence[str], select: Selection) -> list[Result]:
         node = self._older
@@ -99,8 +108,9 @@ class Comparison:
             (self._unseal_key,) = keys["keys"]
             self._root_token = keys["root_token"]
             self._unseal(node)
+            tokens = create_restricted_tokens(node, self._root_token)
             for sequence in select(draw_sequences(seed, areas, self._read_declarations())):
-                state = ClientState(dict(ca))
+                state = ClientState(ca | tokens)
                 run = Player(node, self._root_token, sequence, state).play_until_upgrade()
                 results.append(Result(sequence=sequence, state=state, until_upgrade=run))
         shutil.copytree(self._data, self._original)

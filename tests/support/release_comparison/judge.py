@@ -13,11 +13,17 @@ from holdfast.client.upgrade.corrections.declaration import Difference
 ABSENT = "<absent>"
 
 _CODES = ("status", "exit_code")
-_SECRET = re.compile(r"(.*_)?(password|bindpass|secret|secret_id|secret_key|private_key|plaintext|token)|SecretString")
-_RESTRICTION = re.compile(r".*(policies|cidrs|cidr_list)|(bound|allowed|disallowed)_.*")
+_SECRET = re.compile(
+    r"(.*_)?(password|passphrase|bindpass|credentials|secret|secret_id|(?<!public_)key|seed|plaintext|token|jwt)"
+    r"|Secret(String|Binary)"
+)
+_RESTRICTION = re.compile(
+    r".*(policies|cidrs|cidr_list|principals|critical_options|extensions)|(bound|allowed|disallowed)_.*"
+)
 """Any change may widen access, since even a policy can deny."""
 _LIMIT = re.compile(r".*(ttl|num_uses|period|lease_duration)")
 """0 means no limit."""
+_EXPIRY = re.compile(r"exp|not_after|expiration|(expire|expiration)_time")
 _PERMISSION = re.compile(r"allow(ed|_.*)|.*exportable|renewable|orphan|valid|active|" + HAS_PRIVATE_KEY)
 _FORMAT = re.compile(r"-----BEGIN [A-Z0-9 ]+-----|^(?:[a-z]{3,}[.:/]|v\d+:)+")
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -73,16 +79,32 @@ def find_undeclared(
 ) -> list[Finding]:
     """Return what distinguishes every run of the newer release from every run of the older, and is not accepted."""
     findings = []
-    for label in older[0]:
-        if not all(label in run for run in (*older, *newer)):
-            continue  # it uses a token that was not issued, which is the finding
-        before = [run[label] for run in older]
-        after = [run[label] for run in newer]
+    for label, before, after in _pair_outcomes(older, newer):
         findings += _compare(label, before, after)
-        if before[-1].is_write and {one.is_success for one in before}.isdisjoint(one.is_success for one in after):
+        if _is_diverging_write(before, after):
             break  # the stored data differs from here on
     in_mode = [difference for difference in declared if difference.vault_mode in (None, vault_mode)]
     return [finding for finding in findings if not any(_accepts(difference, finding) for difference in in_mode)]
+
+
+def find_diverging_writes(older: Sequence[Run], newer: Sequence[Run]) -> set[str]:
+    """Return the labels of the write at which `find_undeclared` stops, if any, and of its repetitions."""
+    writes = [
+        (label, (before[-1].request, before[-1].code, after[-1].code))
+        for label, before, after in _pair_outcomes(older, newer)
+        if _is_diverging_write(before, after)
+    ]
+    return {label for label, change in writes if change == writes[0][1]}
+
+
+def _pair_outcomes(older: Sequence[Run], newer: Sequence[Run]) -> Iterator[tuple[str, list[Outcome], list[Outcome]]]:
+    for label in older[0]:
+        if all(label in run for run in (*older, *newer)):  # otherwise it depends on a step that differs
+            yield label, [run[label] for run in older], [run[label] for run in newer]
+
+
+def _is_diverging_write(before: Sequence[Outcome], after: Sequence[Outcome]) -> bool:
+    return before[-1].is_write and {one.is_success for one in before}.isdisjoint(one.is_success for one in after)
 
 
 def _accepts(difference: Difference, finding: Finding) -> bool:
@@ -119,8 +141,20 @@ def _compare(label: str, older: Sequence[Outcome], newer: Sequence[Outcome]) -> 
 
 def _differs(name: str, before: Sequence[tuple[Any, ...]], after: Sequence[tuple[Any, ...]]) -> bool:
     is_random = name not in _CODES and len(set(map(repr, before))) > 1
+    if is_random and _is_much_shorter(before, after):
+        return True
     describe = _shape if is_random else repr
     return set(map(describe, before)).isdisjoint(map(describe, after))
+
+
+def _is_much_shorter(before: Sequence[tuple[Any, ...]], after: Sequence[tuple[Any, ...]]) -> bool:
+    """The lengths of signatures and counters vary a little, so they need not be equal."""
+    shortest = min(_text_length(values) for values in before)
+    return shortest >= 8 and all(_text_length(values) <= 0.8 * shortest for values in after)
+
+
+def _text_length(values: tuple[Any, ...]) -> int:
+    return sum(len(value) for value in values if isinstance(value, str))
 
 
 def _shape(value: Any) -> str:
@@ -152,6 +186,9 @@ def _grants_more(request: str, path: str, before: tuple[Any, ...], after: tuple[
         return name.endswith("policies") and any(after)
     if _RESTRICTION.fullmatch(name):
         return True
+    if _EXPIRY.fullmatch(name):
+        is_comparable = len({type(value) for value in (*before, *after)}) == 1
+        return all(before) and not (after and all(after) and is_comparable and max(after) <= max(before))
     if _LIMIT.fullmatch(name) and all(isinstance(value, int) for value in (*before, *after)):
         return all(before) and (not after or not all(after) or max(after) > max(before))
     return False

@@ -32,6 +32,28 @@ _PROBES = (
     write("sys/capabilities-self", paths=["kv/data/a/x", "auth/token/create", "sys/mounts"]),
 )
 
+_CAPABILITIES = {
+    "GET": {"read"},
+    "LIST": {"list"},
+    "POST": {"create", "update"},
+    "PUT": {"create", "update"},
+    "PATCH": {"patch"},
+    "DELETE": {"delete"},
+}
+
+
+def create_restricted_tokens(node: Installation, root_token: str) -> dict[str, str]:
+    """Return a token for each HTTP method, by placeholder, that has every capability except the method's."""
+    tokens = {}
+    for method, withheld in _CAPABILITIES.items():
+        name = f"without-{method.lower()}"
+        granted = sorted({"sudo"}.union(*_CAPABILITIES.values()) - withheld)
+        policy = f'path "*" {{ capabilities = {json.dumps(granted)} }}'
+        node.require("POST", f"sys/policies/acl/{name}", root_token, policy=policy)
+        created = node.require("POST", "auth/token/create", root_token, policies=[name], no_default_policy=True)
+        tokens[f"<token without {method}>"] = created["auth"]["client_token"]
+    return tokens
+
 
 @dataclass
 class ClientState:
@@ -41,6 +63,8 @@ class ClientState:
     """By placeholder."""
     tokens: dict[int, str] = field(default_factory=dict)
     """By the number of the step that issued each."""
+    omitted: set[str] = field(default_factory=set)
+    """The labels of the requests that it does not send."""
 
 
 class Player:
@@ -50,6 +74,7 @@ class Player:
         self._sequence = sequence
         self._state = state
         self._outcomes: dict[str, Outcome] = {}
+        self._repeated: set[str] = set()
 
     def play_until_upgrade(self) -> Run:
         sequence = self._sequence
@@ -67,6 +92,7 @@ class Player:
             auth = self._play(number).json.get("auth")
             if number in self._state.tokens and not auth.get("num_uses"):  # the next steps need those uses
                 self._probe("issue", [number])
+            self._repeat_without_capability(number)
         self._probe("end", self._state.tokens)
         return self._outcomes
 
@@ -91,7 +117,20 @@ class Player:
             for index, probe in enumerate(_PROBES):
                 self._record(f"{number}.{occasion}.{index}", probe.using(token=f"<token of step {number}>"))
 
+    def _repeat_without_capability(self, number: int) -> None:
+        """Most samples use the root token, which cannot show that a route requires less than before."""
+        step = self._sequence.steps[number]
+        method = METHODS.get(step.operation, step.operation)
+        outcome = self._outcomes.get(str(number))
+        if not (outcome and outcome.is_root and outcome.is_success):
+            return
+        if method in _CAPABILITIES and outcome.request not in self._repeated:
+            self._repeated.add(outcome.request)
+            self._record(f"{number}.restricted", step.using(token=f"<token without {method}>"))
+
     def _record(self, label: str, step: Step) -> Reply:
+        if label in self._state.omitted:
+            return Reply(code=0, text="", headers={})
         resolved = step.resolve(self._state.values)
         if step.operation == COMMAND:
             reply = self._run_command(resolved)

@@ -3,10 +3,13 @@
 import base64
 import re
 import uuid
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+import jwt
 import pytest
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
 from support.client_certificates import Authority
 from support.release_comparison.fields import HAS_PRIVATE_KEY, flatten
@@ -28,7 +31,7 @@ def judge(older: list[Outcome], newer: list[Outcome], *declared: Difference) -> 
 
 
 def test_new_field_is_accepted() -> None:
-    assert not judge([outcome(a={})], [outcome(a={"b": 1}, c=[{"d": 2}])])
+    assert not judge([outcome(a={})], [outcome(a={"b": 1}, c=[{"d": 2}], public_key="a")])
 
 
 @pytest.mark.parametrize(
@@ -42,6 +45,7 @@ def test_new_field_is_accepted() -> None:
         (outcome(a="2026-01-01T00:00:00Z"), outcome(a="2026-01-01T00:00:10Z")),
         (outcome(a=str(uuid.uuid4())), outcome(a=str(uuid.uuid4()))),
         (outcome(ttl=60), outcome(ttl=30)),
+        (outcome(exp=60), outcome(exp=30)),
         (outcome(200), outcome(204)),
         (outcome(200), outcome(403)),
     ],
@@ -58,7 +62,12 @@ def test_change_needs_a_declaration(before: Outcome, after: Outcome) -> None:
         (outcome(403), outcome(404)),
         (outcome(400), outcome(204)),
         (outcome(), outcome(bundle=CA.held.key_pem)),
+        (outcome(own=CA.held.key_pem), outcome(own=CA.held.key_pem, signer=CA.held.key_pem)),
+        (outcome(), Outcome(request="GET a", fields=flatten({"status": 200, "warnings": [CA.held.key_pem]}))),
         (outcome(), outcome(password="a")),
+        (outcome(), outcome(key="a")),
+        (outcome(expire_time="2026-01-01T00:00:00Z"), outcome(expire_time="2027-01-01T00:00:00Z")),
+        (outcome(expire_time="2026-01-01T00:00:00Z"), outcome(expire_time=None)),
         (outcome(), outcome(identity_policies=["admin"])),
         (outcome(bound_cidrs=["127.0.0.1"]), outcome()),
         (outcome(capabilities=["deny"]), outcome(capabilities=["read"])),
@@ -94,6 +103,29 @@ def test_random_value_must_keep_its_form() -> None:
     assert all(judge(older, [outcome(a=value)]) for value in ("vault:v2:CC", "", None))
 
 
+def test_random_value_must_not_become_much_shorter() -> None:
+    older = [outcome(a="A" * 20), outcome(a="B" * 20)]
+    assert not judge(older, [outcome(a="C" * 19)])
+    assert judge(older, [outcome(a="C" * 8)])
+
+
+def sign_jwt(expiry: int) -> str:
+    return jwt.encode({"exp": expiry}, uuid.uuid4().hex)
+
+
+def sign_ssh_certificate(expiry: int) -> str:
+    builder = serialization.SSHCertificateBuilder().public_key(CA.held.key.public_key())
+    builder = builder.type(serialization.SSHCertificateType.USER).valid_principals([b"web"])
+    return builder.valid_after(0).valid_before(expiry).sign(CA.held.key).public_bytes().decode() + "\n"
+
+
+@pytest.mark.parametrize("sign", [sign_jwt, sign_ssh_certificate])
+def test_later_expiry_inside_a_signed_credential_is_wider_access(sign: Callable[[int], str]) -> None:
+    older = [outcome(a=sign(60)), outcome(a=sign(60))]
+    assert not judge(older, [outcome(a=sign(60))])
+    assert judge(older, [outcome(a=sign(600))], ANY_FIELD)
+
+
 def test_values_under_random_keys_are_compared() -> None:
     def listing(*names: str) -> Outcome:
         return outcome(key_info={str(uuid.uuid4()): {"name": name} for name in names})
@@ -108,8 +140,10 @@ def test_only_batch_results_must_keep_the_order_of_their_objects() -> None:
     assert judge([outcome(batch_results=items)], [outcome(batch_results=items[::-1])])
 
 
-def test_content_of_a_random_certificate_is_compared() -> None:
-    first, second, third = (outcome(a=CA.issue(name).pem) for name in ("web", "web", "db"))
+@pytest.mark.parametrize("is_pem", [True, False])
+def test_content_of_a_random_certificate_is_compared(is_pem: bool) -> None:
+    pems = [CA.issue(name).pem for name in ("web", "web", "db")]
+    first, second, third = (outcome(a=pem if is_pem else "".join(pem.splitlines()[1:-1])) for pem in pems)
     assert [finding.field for finding in judge([first, second], [third])] == ["data.a.x509.subject"]
 
 
