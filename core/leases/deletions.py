@@ -12,7 +12,7 @@ from holdfast.core.mounts.table import Mount
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.pending_deletions import DeletionContext, PendingDeletions
+from holdfast.core.plugin.pending_deletions import DeletionContext, KeyPropagating, PendingDeletions
 from holdfast.core.plugin.periodic import PERIODIC_CALL_S
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.core.shares.queue import Tenant
@@ -22,6 +22,9 @@ from holdfast.storage.transaction import Transaction
 
 _NAMED_MAX = 5
 """How many deletions an error names."""
+
+_PAUSE_S = 1.0
+"""The delay between attempts with a key that is propagating."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,6 +49,15 @@ class Deletion:
         return f"{self.description} in {self.queue.path}"
 
 
+@dataclass(frozen=True, kw_only=True)
+class Attempts:
+    """The results of one request's attempts."""
+
+    problems: dict[str, str]
+    """The last failure of each deletion, by `str(deletion)`."""
+    warnings: list[str]
+
+
 async def find_deletions(queues: Sequence[DeletionQueue], txn: Transaction) -> list[Deletion]:
     """Return the queued deletions. The transaction conflicts with a request that queues another."""
     deletions: list[Deletion] = []
@@ -58,15 +70,31 @@ async def find_deletions(queues: Sequence[DeletionQueue], txn: Transaction) -> l
 
 async def finish_deletions(
     queues: Sequence[DeletionQueue], context: DeletionContext, deadline: float, commit: Commit
-) -> dict[str, str]:
-    """Attempt each deletion until the deadline, on the event loop's clock. Return the failures, by `str(deletion)`."""
-    problems = {}
-    for deletion in await commit(partial(find_deletions, queues)):
+) -> Attempts:
+    """Attempt each deletion until the deadline, on the event loop's clock."""
+    attempts = Attempts(problems={}, warnings=[])
+    deletions = await commit(partial(find_deletions, queues))
+    while deletions := await _attempt_each(deletions, context, deadline, commit, attempts):
+        if asyncio.get_running_loop().time() + 2 * _PAUSE_S >= deadline:
+            break
+        await asyncio.sleep(_PAUSE_S)
+    return attempts
+
+
+async def _attempt_each(
+    deletions: Sequence[Deletion], context: DeletionContext, deadline: float, commit: Commit, attempts: Attempts
+) -> list[Deletion]:
+    """Add the results to `attempts`, and return the deletions that wait for a new key."""
+    waiting = []
+    for deletion in deletions:
         try:
-            await commit(partial(_finish, deletion, context, deadline))
-        except _Unfinished as error:
-            problems[str(deletion)] = str(error)
-    return problems
+            if warning := await commit(partial(_finish, deletion, context, deadline)):
+                attempts.warnings.append(warning)
+        except (_Unfinished, KeyPropagating) as error:
+            attempts.problems[str(deletion)] = str(error)
+            if isinstance(error, KeyPropagating):
+                waiting.append(deletion)
+    return waiting
 
 
 def unfinished_error(deletions: Sequence[Deletion], problems: dict[str, str]) -> FollowUpFailed:
@@ -84,7 +112,7 @@ class _Unfinished(Exception):
     """A deletion has failed. The message says why."""
 
 
-async def _finish(deletion: Deletion, context: DeletionContext, deadline: float, txn: Transaction) -> None:
+async def _finish(deletion: Deletion, context: DeletionContext, deadline: float, txn: Transaction) -> str | None:
     queue = deletion.queue
     timeout_s = min(PERIODIC_CALL_S, deadline - asyncio.get_running_loop().time())
     if timeout_s <= 0:
@@ -92,10 +120,10 @@ async def _finish(deletion: Deletion, context: DeletionContext, deadline: float,
     try:
         async with asyncio.timeout(timeout_s):
             with calling_for(queue.mount.uuid, Tenant(queue.scope.path, queue.path), timeout_s, is_revocation=True):
-                await queue.hook.finish(context, txn.view(queue.mount.records(queue.scope)), deletion.name)
+                return await queue.hook.finish(context, txn.view(queue.mount.records(queue.scope)), deletion.name)
     except BadRecord:
         raise _Unfinished("a stored record is unreadable") from None
-    except (Sealed, Fatal):
+    except (Sealed, Fatal, KeyPropagating):
         raise
     except NothingDone as failure:
         raise _Unfinished(failure.error.message) from None

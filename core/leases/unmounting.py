@@ -17,7 +17,14 @@ from functools import partial
 
 from holdfast.core.imports.state import is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
-from holdfast.core.leases.deletions import Deletion, DeletionQueue, find_deletions, finish_deletions, unfinished_error
+from holdfast.core.leases.deletions import (
+    Attempts,
+    Deletion,
+    DeletionQueue,
+    find_deletions,
+    finish_deletions,
+    unfinished_error,
+)
 from holdfast.core.leases.engine_calls import LeaseHooks
 from holdfast.core.leases.prefixes import ids_of_mount
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
@@ -131,12 +138,12 @@ class Unmounter:
 
         async def finish(commit: Commit) -> Sequence[str]:
             await removal.revoke_first(external, commit)
-            problems: dict[str, str] = {}
+            attempts = Attempts(problems={}, warnings=[])
             if external or deletions:  # a revocation can queue a deletion
                 context = DeletionContext(now=ctx.now, vault_mode=ctx.vault_mode)
-                problems = await finish_deletions(queues, context, removal.deadline, commit)
-            warnings = await commit(partial(remove_if_finished, problems))
-            return *warnings, *await after_removal(commit)
+                attempts = await finish_deletions(queues, context, removal.deadline, commit)
+            warnings = await commit(partial(remove_if_finished, attempts.problems))
+            return *attempts.warnings, *warnings, *await after_removal(commit)
 
         return Response(follow_up=finish)
 

@@ -18,7 +18,7 @@ from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.identity.mfa.codes import from_headers
 from holdfast.core.identity.mfa.logins import LoginOrigin, enforce_login_mfa
-from holdfast.core.imports.state import check_activated
+from holdfast.core.imports.state import check_activated, is_activated
 from holdfast.core.leases import revocation_jobs, store
 from holdfast.core.leases.engine_calls import private_bytes
 from holdfast.core.leases.entries import LeaseEntry
@@ -31,7 +31,7 @@ from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.plugin import NewLease
-from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
+from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S, OptionalSideEffect
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.request import Response
@@ -137,6 +137,8 @@ class Postprocessor:
         """Return the response for the client. If this raises, the request has no effect."""
         call = write.call
         txn = admitted.target.txn
+        if isinstance(response.act, OptionalSideEffect) and not await is_activated(txn):
+            response = msgspec.structs.replace(response, act=None)
         side_effect = response.act
         entry = None
         intent = None

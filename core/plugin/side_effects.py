@@ -42,6 +42,7 @@ __all__ = [
     "Deadline",
     "LoginRejected",
     "NothingDone",
+    "OptionalSideEffect",
     "SideEffect",
     "SideEffectContext",
     "Threads",
@@ -80,6 +81,10 @@ class SideEffectContext:
 
 Act, ActContext, ACT_S = SideEffect, SideEffectContext, SIDE_EFFECT_S
 """The names in releases up to 0.3.0."""
+
+
+class OptionalSideEffect(SideEffect, frozen=True, kw_only=True):
+    """Does early what the request has also queued. A cluster that changes no external system omits it."""
 
 
 class NothingDone(Exception):

@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, SideEffect, StorageView
 from holdfast.core.plugin.helpers.due_index import due_at, succeeds
-from holdfast.core.plugin.pending_deletions import DeletionContext
+from holdfast.core.plugin.pending_deletions import DeletionContext, using_root_key
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
@@ -90,9 +90,11 @@ class RootKey:
         if root is None or not (root.changing or root.retired):
             return
         context.check_write_ended(root.changing + LATE_S)
+        is_new = bool(root.retired_secret)
         root = msgspec.structs.replace(root, retired_secret="")
         caller = root.for_calls(vault_mode=context.vault_mode)
-        await self._threads(self._clean, caller, context.now, Deadline(SIDE_EFFECT_S / 2))
+        with using_root_key(is_new=is_new):
+            await self._threads(self._clean, caller, context.now, Deadline(SIDE_EFFECT_S / 2))
         save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))
 
     def _clean(self, root: RootConfig, now: datetime, until: Deadline) -> None:

@@ -10,6 +10,7 @@ import hashlib
 import json
 import re
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from typing import Any
@@ -29,6 +30,7 @@ from holdfast.core.plugin import (
     Texts,
     legacy_markers,
 )
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.import_paths import import_path
@@ -36,6 +38,7 @@ from holdfast.core.plugin.presentation import UNCONFIRMED, Format
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
 from holdfast.engines.gcp import bindings
+from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
 from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, is_rsa_key, project_of
@@ -89,13 +92,21 @@ class Accounts(Folder[Account]):
     """Handles the accounts in `folder` (ROLESETS or STATIC). `new_key` generates a private key."""
 
     def __init__(
-        self, folder: str, google: GoogleClient, threads: Threads, secrets: CredentialIssuer, new_key: Callable[[], str]
+        self,
+        folder: str,
+        google: GoogleClient,
+        threads: Threads,
+        secrets: CredentialIssuer,
+        new_key: Callable[[], str],
+        *,
+        cleanup: Cleanup,
     ) -> None:
         super().__init__(folder, Account, "account", "The name of the roleset or static account.")
         self._google = google
         self._threads = threads
         self._secrets = secrets
         self._new_key = new_key
+        self._cleanup = cleanup
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the routes for this kind of account."""
@@ -245,13 +256,17 @@ class Accounts(Folder[Account]):
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete an account's record, and schedule the deletion of the resources created for it."""
         account = await self.find(ctx, view)
-        if account is not None:
-            self._remove(ctx, view, account)
-        return await super().delete(ctx, view)
-
-    def _remove(self, ctx: HandlerContext, view: StorageView, account: Account) -> None:
+        response = await super().delete(ctx, view)
+        if account is None:
+            return response
+        name = ctx.random_bytes(12).hex()
         deletion = self._deletion(ctx, account, key_only=False)
-        schedule_deletion(view, ctx.random_bytes(12).hex(), deletion, ctx.now.timestamp())
+        schedule_deletion(view, name, deletion, ctx.now.timestamp())
+        if self.path == STATIC and deletion.key:
+            with suppress(FailedPrecondition, BadRecord):  # the deletion stays queued until there are credentials
+                api_context = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now)
+                return Response(act=self._cleanup.delete_key_early(api_context, name, deletion))
+        return response
 
     def _deletion(self, ctx: HandlerContext, account: Account, *, key_only: bool) -> PendingDeletion:
         """Return the Google Cloud resources to delete for an account; with `key_only`, just its key.

@@ -146,7 +146,8 @@ class GcpEngine:
         self._cleanup = Cleanup(self._google, self._threads)
         self.pending_deletions = PendingDeletions(find=describe_deletions, finish=self._cleanup.finish)
         self._accounts = [
-            Accounts(folder, self._google, self._threads, self._secrets, make_key) for folder in (ROLESETS, STATIC)
+            Accounts(folder, self._google, self._threads, self._secrets, make_key, cleanup=self._cleanup)
+            for folder in (ROLESETS, STATIC)
         ]
 
     def paths(self) -> Sequence[PathSpec]:

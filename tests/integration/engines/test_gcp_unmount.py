@@ -10,10 +10,12 @@ from support.google_cloud import GoogleCloud, google_cloud
 from support.node.engines import mounted_node, restart_node
 from support.samples.gcp import BINDINGS, ENGINE
 
+from holdfast.cluster.drill import DRILL_KEY
 from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.gcp.records import CONSISTENT_AFTER_S
 from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.storage.batch import Batch, Put
 
 APP = "app@shop.iam.gserviceaccount.com"
 MOUNT = "team/sys/mounts/gcp"
@@ -101,6 +103,69 @@ async def test_previous_root_key_is_deleted(cloud: GoogleCloud) -> None:
     await node.ask("delete", MOUNT)
     assert cloud.accounts[ENGINE].keys() == new_keys
     assert_nothing_is_left(cloud)
+
+
+async def test_removal_waits_for_a_new_root_key_to_propagate(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("update", "team/gcp/config/rotate-root")
+    cloud.slow_keys = 1
+    await node.ask("delete", MOUNT)
+    assert "first" not in cloud.accounts[ENGINE]
+
+
+async def test_static_account_that_is_then_deleted_at_google_causes_no_wait(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await delete_accounts(node)
+    del cloud.accounts[APP]
+    await restart_node(node).ask("delete", MOUNT)
+    assert cloud.policies["shop"]["bindings"] == []
+
+
+async def test_accounts_can_be_deleted_during_an_outage(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    cloud.outage = "/"
+    await delete_accounts(node)
+    cloud.outage = ""
+    await node.ask("delete", MOUNT)
+    assert_nothing_is_left(cloud)
+
+
+@pytest.mark.parametrize("path", REMOVALS)
+async def test_drill_changes_nothing_at_google(cloud: GoogleCloud, path: str) -> None:
+    node = await node_with_accounts(cloud)
+    before = cloud.everything()
+    await node.consensus.propose(Batch(puts=(Put(DRILL_KEY, b"1"),)), timeout_s=10)
+    node = restart_node(node)
+    await delete_accounts(node)
+    assert APP in str((await node.respond("delete", path)).warnings)
+    assert cloud.everything() == before
+
+
+async def test_replaced_key_of_a_deleted_roleset_causes_no_wait(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("update", "team/gcp/roleset/tokens", ROLESET | {"secret_type": "access_token"})
+    await node.ask("update", "team/gcp/roleset/tokens/rotate-key")
+    await node.ask("delete", "team/gcp/roleset/tokens")
+    cloud.stale_keys = 100  # so that the order of the two deletions does not matter
+    await node.ask("delete", MOUNT)
+    assert not any("tokens" in email for email in cloud.accounts)
+
+
+async def test_forbidden_resource_blocks_the_removal_only_if_its_account_remains(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("delete", "team/gcp/static-account/app")
+    with monkeypatch.context() as patch:
+        patch.setattr(cloud, "_policy", lambda *_: (403, {}))
+        with pytest.raises(FailedPrecondition, match=f"nothing was removed.*{APP}"):
+            await node.ask("delete", MOUNT)
+    await node.jobs.run_periodic(20)
+    await node.ask("delete", "team/gcp/roleset/ci")
+    monkeypatch.setattr(cloud, "_policy", lambda *_: (403, {}))
+    (warning,) = (await node.respond("delete", MOUNT)).warnings
+    assert "vaultci-" in warning
+    assert cloud.accounts.keys() == {ENGINE, APP}
 
 
 async def test_missing_key_counts_as_deleted_only_after_the_propagation_delay(cloud: GoogleCloud) -> None:

@@ -18,6 +18,7 @@ from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp import GcpMethod
 from holdfast.core.plugin.helpers.credentials.key_rotation import PROPAGATION_S
+from holdfast.engines.aws import AwsEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
 PEM = rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
@@ -31,6 +32,7 @@ class Provider:
 
     def __init__(self) -> None:
         self.keys, self.unpropagated, self.is_read_only = {"old"}, set[str](), False
+        self.propagates_after_rejection = False
 
     def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
         form = {name: values[0] for name, values in parse_qs(asked.body.decode()).items()}
@@ -41,12 +43,16 @@ class Provider:
         else:
             caller = asked.headers["Authorization"].split()[1].removeprefix("Credential=").partition("/")[0]
         if caller not in self.keys - self.unpropagated or (self.is_read_only and asked.path != "/token"):
+            if self.propagates_after_rejection:
+                self.unpropagated.clear()
             return 403, b"<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>"
         result = self._serve(asked, form, caller)
         return 200, (result if isinstance(result, str) else json.dumps(result)).encode()
 
     def _serve(self, asked: ReceivedRequest, form: dict[str, str], caller: str) -> Any:
         last = asked.path.rpartition("/")[2]
+        if form.get("Action") == "ListAccessKeys":
+            return "<R><ListAccessKeysResult><AccessKeyMetadata/></ListAccessKeysResult></R>"
         if last == "token":
             return {"access_token": caller}
         if last.startswith("applications"):
@@ -164,10 +170,32 @@ async def test_disabling_the_method_first_deletes_the_previous_key(provider: Pro
     node = await configured(provider, kind)
     await rotate(node, kind)
     provider.unpropagated = {"new"}
+    node.time += PROPAGATION_S
     with pytest.raises(FailedPrecondition, match="nothing was removed"):
         await node.ask("delete", f"sys/auth/{kind}")
     provider.unpropagated = set()
     await node.ask("delete", f"sys/auth/{kind}")
+    assert provider.keys == {"new"}
+
+
+@pytest.mark.parametrize("kind", METHODS)
+async def test_disabling_the_method_waits_for_the_new_key_to_propagate(provider: Provider, kind: str) -> None:
+    node = await configured(provider, kind)
+    await rotate(node, kind)
+    provider.unpropagated = {"new"}
+    provider.propagates_after_rejection = True
+    await node.ask("delete", f"sys/auth/{kind}")
+    assert provider.keys == {"new"}
+
+
+async def test_disabling_the_aws_engine_waits_for_the_new_key_to_propagate(provider: Provider) -> None:
+    node = await CoreNode(engines=[AwsEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/aws", {"type": "aws"})
+    await node.ask("update", "aws/config/root", provider.config("aws")[1])
+    await node.ask("update", "aws/config/rotate-root")
+    provider.unpropagated = {"new"}
+    provider.propagates_after_rejection = True
+    await node.ask("delete", "sys/mounts/aws")
     assert provider.keys == {"new"}
 
 

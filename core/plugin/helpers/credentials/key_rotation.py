@@ -21,7 +21,7 @@ from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordC
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords, adopt_fields
-from holdfast.core.plugin.pending_deletions import DeletionContext, PendingDeletions
+from holdfast.core.plugin.pending_deletions import DeletionContext, PendingDeletions, using_root_key
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.core.plugin.side_effects import (
@@ -112,7 +112,8 @@ class KeyRotation(Generic[C]):
 
         async def finish(context: DeletionContext, view: StorageView, _name: str) -> None:
             if (retired := await find(view, _PATH, _Retired)) is not None:
-                await self._delete_now(view, retired, context.now)
+                with using_root_key(is_new=context.now.timestamp() < retired.due):
+                    await self._delete_now(view, retired, context.now)
 
         return PendingDeletions(find=find_retired, finish=finish)
 
