@@ -33,10 +33,10 @@ def test_interrupted_handler_has_a_serial_result(seed: int) -> None:
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", [411, 631])
-def test_repeated_external_deletion_reaches_the_serial_result_later(seed: int) -> None:
+def test_repeated_external_deletion_has_a_serial_result(seed: int) -> None:
     result = run_seed(seed)
     assert not result.violation, result.report()
-    assert result.counts["compared after settling"]
+    assert result.counts["compared with serial orders"]
 
 
 def test_run_without_an_interruption_is_not_counted_as_compared(monkeypatch: pytest.MonkeyPatch) -> None:

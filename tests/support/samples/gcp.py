@@ -24,7 +24,8 @@ class FakeGoogle(GoogleClient):
     """accounts: the key fingerprints, by email."""
 
     def __init__(self) -> None:
-        self.accounts: dict[str, set[str]] = {"app@shop.iam.gserviceaccount.com": set(), ENGINE: set()}
+        self.accounts: dict[str, list[str]] = {"app@shop.iam.gserviceaccount.com": [], ENGINE: []}
+        """A fingerprint for each upload. With `one_key`, they are all equal."""
 
     def access_token(
         self, credentials: Credentials, scopes: tuple[str, ...], now: datetime, until: Deadline
@@ -39,7 +40,7 @@ class FakeGoogle(GoogleClient):
     def make_account(
         self, api_context: ApiContext, project: str, account_id: str, display_name: str, until: Deadline
     ) -> None:
-        self.accounts[f"{account_id}@{project}.iam.gserviceaccount.com"] = set()
+        self.accounts[f"{account_id}@{project}.iam.gserviceaccount.com"] = []
 
     def remove_account(self, api_context: ApiContext, email: str, until: Deadline) -> bool:
         return self.accounts.pop(email, None) is not None
@@ -56,12 +57,13 @@ class FakeGoogle(GoogleClient):
         if email not in self.accounts:
             raise NothingDone(FailedPrecondition("there is no such account"))
         public = certificate.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
-        self.accounts[email].add(fingerprint(public))
+        self.accounts[email].append(fingerprint(public))
         return fingerprint(public)[:40]
 
     def remove_key(self, api_context: ApiContext, email: str, public: str, key_id: str, until: Deadline) -> bool:
         found = public in self.accounts.get(email, ())
-        self.accounts.get(email, set()).discard(public)
+        if found:
+            self.accounts[email].remove(public)
         return found
 
 
