@@ -41,7 +41,7 @@ def check_declared_seals(context: Context) -> Iterator[Finding]:
             detail = f"the node's file differs from the stored providers: {', '.join(response.differing_providers)}"
             remedy = (
                 "keep the old key enabled. `holdfast operator seal-provider list` shows the values, and how to move to"
-                " the new key with `seal-provider remove` and `seal-provider test`"
+                " the new key"
             )
             yield warned(f"seal.{node_id}.declared", detail, remedy)
 

@@ -12,6 +12,8 @@ from holdfast.cluster.seal.providers.records import ProviderRecord
 from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.proto.errors import InvalidArgument
 
+_COMMAND = "holdfast operator seal-provider"
+
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
     """How a node's file differs from a stored provider."""
@@ -39,22 +41,34 @@ def _read_declaration(written: Mapping[str, str], entry: Credentials) -> SealDec
     return SealDeclaration(type=kind.name, parameters=parameters, overridden=overridden)
 
 
-def find_difference(declaration: SealDeclaration | None, record: ProviderRecord) -> Difference | None:
-    """Return how a declaration differs from the stored provider, or None."""
+def find_difference(declaration: SealDeclaration | None, record: ProviderRecord, advice: str = "") -> Difference | None:
+    """Return how a declaration differs from the stored provider, or None. advice: follows a test of the file's key."""
     if declaration is None:
         return None
     differences = declaration.compare(record.type, record.parameters)
     if not differences:
         return None
-    remedy = "Correct the file, and restart the node." if declaration.problem else _advise_move(record.name)
+    remedy = "Correct the file, and restart the node." if declaration.problem else advice or _advise_test(record.name)
     message = f"{'; '.join(differences.values())}. Auto-unseal still needs the cluster's key: keep it enabled. {remedy}"
     return Difference(settings=tuple(differences), message=message)
 
 
-def _advise_move(name: str) -> str:
-    command = "holdfast operator seal-provider"
+def _advise_test(name: str) -> str:
     return (
-        "To move to the file's key, restart every node with this change, have the unseal keys at hand, and run"
-        f" `{command} remove {name}`. The leader then adds the provider again from its file: restart no node until"
-        f" `{command} test {name}` succeeds. Earlier backups still need the old key or their unseal keys."
+        f"To move to the file's key, restart every node with this change, and run `{_COMMAND} test {name}` at each."
+        " It tries that key, and shows the next step."
+    )
+
+
+def advise_repair(problem: str) -> str:
+    """Return the advice for a file whose key has failed its test."""
+    return f"The file's key does not work at this node ({problem}): correct that, and repeat this test."
+
+
+def advise_move(name: str) -> str:
+    """Return the advice for a file whose key has passed its test."""
+    return (
+        "The file's key works at this node. Once it does at every node, have the unseal keys at hand, and run"
+        f" `{_COMMAND} remove {name}`. The leader then adds the provider again from its file: restart no node until"
+        f" `{_COMMAND} test {name}` succeeds. Earlier backups still need the old key or their unseal keys."
     )

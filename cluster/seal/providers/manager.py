@@ -12,12 +12,14 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 
+import msgspec
 import structlog
 
 from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
+from holdfast.cluster.seal.providers.declarations import advise_move, advise_repair, find_difference
 from holdfast.cluster.seal.providers.health import HealthTable, ProviderStatus
 from holdfast.cluster.seal.providers.records import PROVIDERS_KEY, ProviderList, ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderWraps
@@ -37,7 +39,7 @@ class ProviderManager:
 
     interval_s: the time between checks, with 25% jitter.
     on_unsealed: called with the name and type of the provider that unsealed the node. Must not block.
-    declarations: the providers in the node's file, which are only compared with the stored ones.
+    declarations: the providers in the node's file, which are compared with the stored ones.
     """
 
     def __init__(
@@ -57,6 +59,7 @@ class ProviderManager:
         self._interval_s = interval_s
         self._runtime = runtime
         self._on_unsealed = on_unsealed
+        self._declarations = declarations or {}
         self._table = HealthTable(declarations)
         self._wake = asyncio.Event()
         self._tasks = Tasks()
@@ -83,7 +86,7 @@ class ProviderManager:
         await self._tasks.cancel_all()
 
     async def test(self, name: str) -> ProviderStatus:
-        """Check one provider now. Raises NotFound."""
+        """Check one provider now, and also the key in the node's file if that differs. Raises NotFound."""
         record = (await self._refresh()).find(name)
         if record is None:
             raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
@@ -91,7 +94,16 @@ class ProviderManager:
         status = self._table.find(name)
         if status is None:
             raise NotFound("the seal provider was removed during the test")
-        return status
+        declaration = self._declarations.get(name)
+        if status.difference is None or declaration is None or declaration.problem:
+            return status
+        try:
+            await self._wraps.try_key(name, declaration.type, declaration.parameters)
+        except ProviderError as error:
+            advice = advise_repair(error.message)
+        else:
+            advice = advise_move(name)
+        return msgspec.structs.replace(status, difference=find_difference(declaration, record, advice))
 
     async def unseal(self, wanted: Callable[[], bool]) -> None:
         """Try the providers in order until one unseals the node or `wanted` returns False.

@@ -195,6 +195,10 @@ class ProviderWraps:
                 " add it again",
             )
 
+    async def try_key(self, name: str, kind: str, parameters: Mapping[str, str]) -> None:
+        """Verify that a provider's key wraps and unwraps random bytes, and store nothing. Raises ProviderError."""
+        await self._sealed_key(parameters, Binding(cluster_id=self._cluster_id, name=name, type=kind))
+
     async def renewed(self, root_key: bytes) -> Renewal:
         """Wrap a new root key with every provider, for the batch that rotates the root key. Leader only.
 

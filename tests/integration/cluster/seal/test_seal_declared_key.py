@@ -51,8 +51,13 @@ def test_changed_key_is_reported_until_the_advice_is_followed(tmp_path: Path) ->
         listing = holdfast("operator seal-provider list")
         assert f"recipient is {NEW} in the file, but {OLD} in the cluster" in listing
 
-        remove, test = re.findall("`holdfast (.+?)`", listing)
-        holdfast(test)
+        (test,) = re.findall("`holdfast (.+?)`", listing)
+        identity_file.write_text(str(IDENTITIES["old"]))
+        failure = holdfast(test)
+        assert "The file's key does not work" in failure
+        assert "seal-provider remove" not in failure
+        identity_file.write_text("\n".join(map(str, IDENTITIES.values())))
+        remove, test = re.findall("`holdfast (.+?)`", holdfast(test))
         holdfast(remove)
         eventually(lambda: holdfast.run(test).code == 0, "the leader adds the provider again")
         assert "dev (recipient)" not in holdfast("status")
