@@ -16,6 +16,7 @@ from holdfast.common import json_worker
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.mounts.table import NO_ROUTE
+from holdfast.core.reads.cache_check import CACHE_CHECK
 from holdfast.core.request import URI_HEADER, Consistency, Operation, Request, Response
 from holdfast.gateways.asgi import Receive, Scope, Send, wants_upgrade
 from holdfast.gateways.common.accounts import CallAccount
@@ -223,7 +224,8 @@ class VaultGateway:
             call, parsed.operation, parsed.path, parsed.data, needs=parsed.read_form, lenient=True, as_stored=reads
         )
         try:
-            if parsed.path in _UNCOUNTED:
+            # The proxy's check waits for a leader itself. A retry could reach the deadline, which is a denial.
+            if parsed.path in _UNCOUNTED or request.needs == CACHE_CHECK:
                 response = await self._handle(request)
             else:
                 response = await self._elections.serve(request)

@@ -3,12 +3,14 @@
 import asyncio
 import json
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.core_node import CoreNode, RecordingAuditDevice
 from support.gateway import vault_raw_response
 
 from holdfast.core.audit import AuditBroker
+from holdfast.proto.errors import Cancelled, NoLeader
 
 pytestmark = [pytest.mark.both_modes, pytest.mark.usefixtures("vault_mode")]
 
@@ -101,3 +103,10 @@ async def test_locked_namespace_is_a_denial_and_a_sealed_node_is_not() -> None:
     assert "permission denied" in (await check(node, token, {"paths": [PLAIN]}, namespace="team"))["errors"][0]
     node.sealed = True
     assert "permission denied" not in (await check(node, token, {"paths": [PLAIN]}))["errors"][0]
+
+
+async def test_check_without_a_leader_is_not_repeated_until_its_deadline_makes_it_a_denial() -> None:
+    handle = mock.AsyncMock(side_effect=[NoLeader("no leader is known"), Cancelled("the deadline passed")])
+    body = json.dumps({"paths": [PLAIN]}).encode()
+    status, _ = await vault_raw_response(handle, "PUT", "sys/capabilities-self", body, extra_headers=GO_CLIENT)
+    assert status == 503
