@@ -160,6 +160,7 @@ def test_gcp_and_rabbitmq_engines_with_hvac(client: hvac.Client) -> None:
         assert cloud.who(engine.generate_oauth2_access_token("ci")["data"]["token"]) is not None
         engine.rotate_roleset_account_key("ci")
         engine.delete_roleset("ci")
+        client.sys.disable_secrets_engine("gcp")
     client.sys.enable_secrets_engine("rabbitmq")
     queue: Any = client.secrets.rabbitmq
     queue.configure("https://mq.example.com:15671", "engine", "s3cr3t", verify_connection=False)
