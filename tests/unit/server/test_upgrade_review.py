@@ -85,6 +85,14 @@ def test_changed_settings_of_vault_hcl_are_named_and_nothing_is_created(tmp_path
         "proxy_variables": ["vault_mode"],
         "default_ttl": ["max_lease_ttl"],
         "transit_seals": ["seal transit"],
+        "declared_seals": {
+            "transit": {
+                "type": "transit",
+                "parameters": {"address": "http://127.0.0.1:80", "key": "k", "mount": "transit"},
+                "overridden": ["address"],
+                "problem": "",
+            }
+        },
         "public_metrics": ["listener 127.0.0.1:1"],
     }
     assert list(tmp_path.iterdir()) == [file]
