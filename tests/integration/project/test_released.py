@@ -145,6 +145,7 @@ def node_for_archive(root: Path, data: Path | None = None) -> Node:
     """Return a node with the plugin and the settings that the archives need."""
     node = Node(root, data)
     node.configure(azure={"domain": released_level_5.AZURE_DOMAIN})
+    (root / "revoked").mkdir()  # before the start, because one more failure would delay a revocation for minutes
     released_level_4.add_accounts_plugin(node, root / "revoked")
     return node
 

@@ -130,8 +130,8 @@ def check_unfinished_work(node: Node, facts: dict[str, Any]) -> None:
 
 
 def check(node: Node, facts: dict[str, Any]) -> None:
-    assert node.write("sys/leases/lookup", lease_id=facts["leases"]["failing"])["tries"]
-    (node.root / "revoked").mkdir()  # first, because each further failure doubles the time until the next attempt
+    lease = node.http("POST", "/v1/sys/leases/lookup", {"lease_id": facts["leases"]["failing"]})[1]
+    assert (node.root / "revoked/failing").exists() or lease["data"]["tries"]
     released_level_3.check(node, facts)
     check_inconsistent_records(node)
     if time.time() < released_state.FIRST_EXPIRY_S:
