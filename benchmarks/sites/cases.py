@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import replace
+from functools import partial
 
 from holdfast.benchmarks.fleet.cluster import HttpCluster, build_request
 from holdfast.benchmarks.fleet.population import HOT
@@ -66,32 +67,33 @@ def secret_ids(site: Deployment) -> Iterator[Row]:
 
 
 def expiry(site: Deployment) -> Iterator[Row]:
-    """Issue short leases, and poll how long the oldest remaining one has been expired."""
+    """Issue short leases, and poll when each disappears."""
     path = _mount_leases(site.cluster, "expiring", LEASE_TTL_S)
-    seconds = 10 * site.seconds
+    seconds = 100 * site.seconds
     expiries: dict[str, float] = {}
+    lateness_s: list[float] = []
 
-    def record(response: bytes) -> None:
-        expiries[_lease_name(response)] = time.monotonic() + LEASE_TTL_S
+    def record(sent_s: float, response: bytes) -> None:
+        expiries[_lease_name(response)] = sent_s + LEASE_TTL_S
 
-    call = replace(build_request(path, site.cluster.root_token, _HOST, "lease_id"), then=record)
-    began_s = time.monotonic()
-    lateness_s = [0.0, 0.0]
+    call = build_request(path, site.cluster.root_token, _HOST, "lease_id")
+    calls = (replace(call, then=partial(record, time.monotonic())) for _ in itertools.count())
     with ThreadPoolExecutor(1) as thread:
-        load = thread.submit(site.at_rate, [site.leader], itertools.repeat(call), LEASES_PER_S, seconds)
+        load = thread.submit(site.at_rate, [site.leader], calls, LEASES_PER_S, seconds)
 
         def is_drained() -> bool:
             is_issued = load.done()
-            left = [expiries[name] for name in _list_leases(site.cluster, path) if name in expiries]
+            ended = set(expiries) - _list_leases(site.cluster, path)
             now_s = time.monotonic()
-            half = int(now_s > began_s + LEASE_TTL_S + seconds / 2)
-            lateness_s[half] = max(lateness_s[half], now_s - min(left, default=now_s))
-            return is_issued and not left
+            lateness_s.extend(now_s - expiries.pop(name) for name in ended)
+            return is_issued and not expiries
 
-        _wait(is_drained, "expired leases remained", limit_s=seconds + WAIT_S_MAX)
+        _wait(is_drained, "expired leases remained", pause_s=0.1, limit_s=seconds + WAIT_S_MAX)
         load.result()
-    measure = f"lateness of expiry at {LEASES_PER_S} leases a second: in the first {seconds / 2:.0f} s; afterwards, s"
-    yield Row(measure, "at most 10, steady", "; ".join(f"{each:.1f}" for each in lateness_s))
+    lateness_s.sort()
+    measure = f"lateness of expiry at {LEASES_PER_S} leases a second for {seconds:.0f} s: least; p95; most, s"
+    figures = (lateness_s[0], lateness_s[int(len(lateness_s) * 0.95)], lateness_s[-1])
+    yield Row(measure, "none below 0; p95 under 1", "; ".join(f"{each:.2f}" for each in figures))
 
 
 def revocation(site: Deployment) -> Iterator[Row]:

@@ -61,7 +61,7 @@ class Column:
     "--seconds",
     default=SECONDS,
     type=click.FloatRange(0.1),
-    help="The length of a short load. Leases are issued for ten times as long, and watches are idle for twenty.",
+    help="The length of a short load. Leases are issued for 100 times as long, and watches are idle for 20.",
 )
 @click.option(
     "--write", "page_file", type=click.Path(path_type=Path, dir_okay=False), help="Replace this results page's section."

@@ -5,8 +5,8 @@ All work is found through time-ordered indexes in storage, so a new leader loads
 Each queue is processed in order of time, in fair shares. Requests have priority: marking never outpaces
 revocation, and the rate drops as event loop lag or sync time grows, since reads wait for both. The work sleeps for
 2 ms after every few leases (`background/throttle.py`). Scans skip the RocksDB tombstones in a slot (10 ms for 10,000),
-so they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a second is
-halved. Metrics report the queue's length and age.
+so with a backlog they fetch 1,000 due leases at a time and pending revocations once a second. A batch that takes over a
+second is halved. Metrics report the queue's length and age.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from holdfast.core.leases.revocation_queue import RUNNING_MAX, RevocationQueue
 from holdfast.core.leases.slot_reader import SlotReader
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import SLOT_S
+from holdfast.core.leases.upcoming import UpcomingLeases
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import Engine
 from holdfast.core.shares.limit import Limit
@@ -157,6 +158,7 @@ class ExpirationManager:
         self.limit = Limit("lease_revocation", RUNNING_MAX, self._running.__len__, slots.__len__, slots.consumers)
         self._after, self._overdue_s = "", 0.0
         self._due = deque[tuple[str, datetime]]()
+        self._upcoming = UpcomingLeases()
         self._search_at_s = 0.0
         self._any, self._count, self._counted_s = False, 0, -COUNT_S
         self._found = False
@@ -179,7 +181,9 @@ class ExpirationManager:
         """Run one step of the leader's lease expiration loop, and return the pause to pass to `rest`."""
         self._wake.clear()  # a revocation that finishes from now on triggers another step
         self._marked = 0
-        return BUSY_S if await self.step() else TICK_S
+        if await self.step():
+            return BUSY_S
+        return min(TICK_S, max(BEGIN_S, self._upcoming.until_next_s(self._runtime.now())))
 
     async def step(self) -> bool:
         """Do one step of due work on the leader, and return whether more may be ready.
@@ -212,7 +216,7 @@ class ExpirationManager:
         more = await self._run_stage(self._queue_pending) or more
         await self._run_stage(self._queue_irrevocable)
         self._begin()
-        has_work = more or self._found or self._irrevocable.in_round or self._queue.busy
+        has_work = more or self._found or self._irrevocable.in_round or self._queue.busy or not self._upcoming.is_idle
         self._done = all(each.all_clear for each in self._ended_tokens) and not (has_work or grace or at[1] is None)
         return more
 
@@ -229,7 +233,7 @@ class ExpirationManager:
     def _work_marker(self) -> tuple[int, int | None, int]:
         """Return a value that changes on a write, in a new Raft term, and in each five-second lease expiry slot.
 
-        While the value is unchanged, there can be no new lease to expire or revoke.
+        While the value is unchanged, there can be no new lease to expire or revoke, except the upcoming ones.
         """
         return self._term, self._consensus.stable_position(()), int(self._runtime.now().timestamp()) // SLOT_S
 
@@ -245,6 +249,7 @@ class ExpirationManager:
         term, clock = self._consensus.leader_term(), self._runtime.monotonic()
         if not term:
             self._slots.clear()
+            self._upcoming = UpcomingLeases()
             if self._term >= 0:
                 self._observer.leases_waiting(overdue_s=0.0, irrevocable=0, waiting=0)
                 for name in QUEUES:
@@ -262,6 +267,7 @@ class ExpirationManager:
             self._term, self._since = term, clock
             self._folders.clear()
             self._slots.clear()
+            self._upcoming = UpcomingLeases()
             self._ended_tokens = [EndedTokens(queue, self._folders) for queue in Cleanup]
             self._job = None
             self._due.clear()
@@ -279,11 +285,19 @@ class ExpirationManager:
             )
         due = [self._due.popleft() for _ in range(min(len(self._due), expiration.PAGE))]
         if due:
-            self._any, self._marked = True, self._marked + len(due)
             ended = due[0][1] + timedelta(seconds=SLOT_S)
             self._overdue_s = max(self._overdue_s, (self._runtime.now() - ended).total_seconds())
-        await expiration.check_due(txn, [lease_id for lease_id, _ in due], self._runtime.now())
-        return not await self._commit(txn) or len(due) >= expiration.PAGE
+        ids = [lease_id for lease_id, _ in due]
+        if len(ids) < expiration.PAGE:  # there is no backlog
+            view = txn.view(LEASES_PREFIX)
+            await txn.unchecked(self._upcoming.refresh(view, self._runtime.now(), self._runtime.monotonic()))
+            ids += self._upcoming.pop_due(self._runtime.now(), limit=expiration.PAGE - len(ids))
+            if ids:
+                self._search_at_s = 0.0
+        self._any = self._any or bool(ids)
+        self._marked += len(ids)
+        await expiration.check_due(txn, ids, self._runtime.now())
+        return not await self._commit(txn) or len(ids) >= expiration.PAGE
 
     async def _clear_ended_tokens(self, tokens: EndedTokens, txn: Transaction) -> bool:
         more = await tokens.run_step(txn, self._runtime.now())

@@ -118,6 +118,23 @@ async def due(view: StorageView, now: datetime, *, limit: int) -> list[tuple[str
     return await _scan_slots(view, "due", now - timedelta(seconds=SLOT_S), limit)
 
 
+async def upcoming(view: StorageView, now: datetime, *, limit: int) -> list[str]:
+    """Return the index paths of the active leases in the current and the next slot, about `limit` at most for each."""
+    found: list[str] = []
+    async for path in _slots(view, "due", now + timedelta(seconds=SLOT_S)):
+        if slot_start(path) <= now - timedelta(seconds=SLOT_S):
+            continue
+        after = ""
+        for listed in range(0, limit, _PAGE):
+            page = await view.list(f"due/{path}", after=after, limit=_PAGE)
+            found += (f"due/{path}/{ref}" for ref in page)
+            if len(page) < _PAGE:
+                break
+            after = page[-1]
+            await throttle(listed)
+    return found
+
+
 async def pending_revocations(
     view: StorageView, mount: str, now: datetime, *, limit: int
 ) -> list[tuple[str, datetime]]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 SLOT_S = 5
-"""The length of a slot in seconds. Leases that expire in one slot are revoked together when it ends."""
+"""The length of a slot in seconds."""
 
 TRIES_MAX = 6
 """The number of revocation attempts before a lease is reported as irrevocable. Retries continue."""
