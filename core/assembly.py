@@ -97,6 +97,8 @@ class Guards:
     """Returns the current replication role. Clear the caches when it starts or stops serving requests."""
     check_initialized: Callable[[], None] = field(default=lambda: None)
     """Raises Unavailable until the cluster has finished initializing itself."""
+    check_leader: Callable[[], None] = field(default=lambda: None)
+    """Raises NoLeader once this node has been without a leader for too long to serve even stale reads."""
     check_disk_space: Callable[[], None] = field(default=lambda: None)
     """Raises NoSpace when secrets engines must not store more data."""
     check_fence: Callable[[], None] = field(default=lambda: None)

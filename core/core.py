@@ -154,6 +154,7 @@ class Core:
             rate_limiter=guards.rate_limiter,
             methods=hooks_by_type(self._plugins.methods),
             gate=self._gate,
+            check_leader=guards.check_leader,
             role=guards.role,
             waited_s=guards.waited_s,
         )
@@ -344,8 +345,8 @@ class Core:
     ) -> dict[int, Response | HoldfastError]:
         """Serve up to READS_MAX reads of several clients, and return their outcomes by index.
 
-        A read without an outcome has had no effect, and must be passed to `handle`. The only errors are AuditFailed and
-        Sealed. These reads take no request slots, so the caller must limit their number.
+        A read without an outcome has had no effect, and must be passed to `handle`. The only errors are AuditFailed,
+        NoLeader and Sealed. These reads take no request slots, so the caller must limit their number.
         """
         try:
             self.check_serving()
@@ -473,9 +474,10 @@ class Core:
             self._cache.clear()  # cached decisions contain handler contexts
 
     def check_serving(self) -> None:
-        """Raise Unavailable while this cluster serves no requests, as on a disaster recovery secondary."""
+        """Raise Unavailable while this node serves no requests, as on a disaster recovery secondary."""
         self._guards.check_initialized()
         self._check_role()
+        self._guards.check_leader()
 
     def _check_role(self) -> None:
         if (check := self._guards.role().check_serving) is not None:

@@ -529,6 +529,7 @@ class Node:
             network=network_guard(self._metrics, self._auditing.event, runtime),
             role=lambda: self._replication.role,
             check_initialized=self._initialization_gate.check,
+            check_leader=self._sealing.check_leader,
             check_disk_space=self._disk.check,
             check_fence=self._replication.fence.check_writes,
             check_side_effects=self._replication.fence.check_side_effects,

@@ -150,6 +150,10 @@ class Sealing:
     def check(self) -> None:
         self._guard.check()
 
+    def check_leader(self) -> None:
+        """Raise NoLeader if only its contact with a majority keeps this node unsealed."""
+        self._guard.check_leader()
+
     def seconds_until_seal(self) -> float | None:
         """Return how long this node stays unsealed without further quorum contact, or None if there is no limit."""
         return self._guard.seconds_until_seal()

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import msgspec
 
@@ -69,12 +69,24 @@ class PeerProgress(msgspec.Struct, frozen=True, kw_only=True):
     eligible: bool
 
 
+class Contact(NamedTuple):
+    """How long ago, in seconds, a node last had contact with its cluster; its uptime if it had none."""
+
+    leader_age_s: float
+    """Since a leader confirmed contact with a quorum. It limits stale reads."""
+    majority_age_s: float
+    """Since that, or since a challenge that a majority of the voters answered. It only keeps the node unsealed."""
+    alone: bool
+    """Whether this node is the only voter."""
+
+
 class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     """The status of the consensus module. `leader_id` is empty when no leader is known.
 
     ready: the node is the leader and has applied its term's no-op, so its state holds every committed write and it may
         evaluate requests.
-    quorum_contact_age_s: seconds since this node's last confirmed contact with a quorum.
+    quorum_contact_age_s: seconds since a leader last confirmed this node's contact with a quorum.
+    majority_responds: a majority answers the challenges that this node sends while it has no such contact.
     cluster_time_ms: the total time for which the cluster has had a leader; independent of wall clocks.
     membership_index: the log index of the current configuration; 0 for the initial one.
     digest, state_digest: hexadecimal digests of the log and the state at `applied_index`; equal on all replicas.
@@ -111,6 +123,7 @@ class ConsensusStatus(msgspec.Struct, frozen=True, kw_only=True):
     foreign_peers: tuple[str, ...] = ()
     sync_s: float = 0.0
     slow_disk: bool = False
+    majority_responds: bool = False
 
 
 SCAN_BYTES_MAX = 1024 * 1024
@@ -183,10 +196,8 @@ class Consensus(Protocol):
         """
         ...
 
-    def contact(self) -> tuple[float, bool]:
-        """Return the seconds since the last quorum contact, and whether this node is the only voter. Cheaper than
-        `status`.
-        """
+    def contact(self) -> Contact:
+        """Return the age of this node's contact with its cluster. Cheaper than `status`."""
         ...
 
     def is_member(self) -> bool:

@@ -73,6 +73,10 @@ class HistoryGuard:
             return peer.committed or (own.since_founding and peer_has_data and not peer.since_founding)
         return peer.committed and (peer.since_founding or self._commit() >= peer.index)
 
+    def shares_history(self, peer: History) -> bool:
+        """Return whether this node holds a cluster's data, and a peer has the same ID. Never binds this node."""
+        return self._journal.history.id == peer.id and not self.is_blank
+
     def admits_call(self, peer: History) -> bool:
         """Return whether a call or its response, which may hold a key or a request, is accepted from a peer."""
         own = self._journal.history

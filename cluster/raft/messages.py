@@ -187,19 +187,39 @@ class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
 
     question: the request id.
     round: the leader must confirm with a quorum even under a lease, so that the response proves quorum contact.
+    is_challenge: any member is asked for a `LogReport` instead. Releases up to 0.6.0 ignore this field, whereas a new
+        message type would make them close the session.
     """
 
     term: Count
     question: Count
     round: bool = False
+    is_challenge: bool = False
+
+
+class LogReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The end of a member's log, durable or not, and the voters at that position."""
+
+    last_term: Count
+    last_index: Count
+    voters: Annotated[tuple[Name, ...], msgspec.Meta(min_length=1, max_length=MEMBERS_MAX)]
+
+    @property
+    def position(self) -> tuple[int, int]:
+        """Orders logs as elections do."""
+        return self.last_term, self.last_index
 
 
 class ReadIndexReply(msgspec.Struct, frozen=True, array_like=True, tag=10, gc=False):
-    """The response to a ReadIndex. `index` is None if the sender is not the leader."""
+    """The response to a ReadIndex. `index` is None if the sender is not the leader.
+
+    report: the response to a challenge, which never has an index.
+    """
 
     term: Count
     question: Count
     index: Count | None
+    report: LogReport | None = None
 
 
 class SnapshotOffer(msgspec.Struct, frozen=True, array_like=True, tag=20):

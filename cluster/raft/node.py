@@ -47,6 +47,7 @@ from holdfast.cluster.raft.consensus import (
     LARGE_RECORD_BYTES,
     Conflicted,
     ConsensusStatus,
+    Contact,
     Listener,
     Member,
     Outcome,
@@ -360,7 +361,7 @@ class RaftNode:
     def status(self) -> ConsensusStatus:
         return status_of(self._started(), self._runtime.monotonic())
 
-    def contact(self) -> tuple[float, bool]:
+    def contact(self) -> Contact:
         return self._started().contact()
 
     def _started(self) -> Raft:

@@ -22,7 +22,7 @@ from holdfast.cluster.raft import membership, restore
 from holdfast.cluster.raft.append_entries import accept, reaches
 from holdfast.cluster.raft.autopilot_driver import AutopilotDriver
 from holdfast.cluster.raft.chassis import Chassis
-from holdfast.cluster.raft.consensus import Outcome, Role, TransitionListener
+from holdfast.cluster.raft.consensus import Contact, Outcome, Role, TransitionListener
 from holdfast.cluster.raft.contacts import Contacts
 from holdfast.cluster.raft.disk_speed import CLEARLY_FASTER, DiskSpeed
 from holdfast.cluster.raft.divergence import FollowerComparison, StateMark
@@ -32,6 +32,7 @@ from holdfast.cluster.raft.history_guard import HistoryGuard
 from holdfast.cluster.raft.journal import Journal
 from holdfast.cluster.raft.leader import Leadership
 from holdfast.cluster.raft.log_compaction import LogCompactor
+from holdfast.cluster.raft.majority_contact import MajorityContact
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.membership_changes import MemberChanges, OnChangeDone
 from holdfast.cluster.raft.messages import (
@@ -167,6 +168,9 @@ class Raft(Chassis):
         self._jobs = 0
         self._run_uncounted = run_job
         self._contact = QuorumContact(clock(), timing, self.barriers.new_question)
+        self.majority = MajorityContact(
+            node_id, journal, timing, new_question=self.barriers.new_question, send=self._send
+        )
         self._mismatched_peers: set[str] = set()
         self._condemn_on_corruption = _CondemnOnCorruption(journal)
         self.node_id = node_id
@@ -367,9 +371,14 @@ class Raft(Chassis):
             return max(0.0, now_s - self.leadership.quorum_contact_s(now_s))
         return max(0.0, now_s - self._contact.known_s)
 
-    def contact(self) -> tuple[float, bool]:
-        """Return the seconds since the last confirmed quorum contact, and whether this node is the only voter."""
-        return self.quorum_contact_age_s(), self.log.configurations.voters == (self.node_id,)
+    def contact(self) -> Contact:
+        """Return the age of this node's contact with its cluster."""
+        leader_age_s = self.quorum_contact_age_s()
+        return Contact(
+            leader_age_s=leader_age_s,
+            majority_age_s=min(leader_age_s, self.majority.age_s(self._clock())),
+            alone=self.log.configurations.voters == (self.node_id,),
+        )
 
     def is_far(self) -> bool:
         """Return whether this node is a follower that is far from its leader."""
@@ -420,6 +429,8 @@ class Raft(Chassis):
         """Run maintenance work, which need not follow every message or call immediately."""
         if self.role is Role.FOLLOWER:
             self._read_index.prove_contact(now_s)
+        if self.quorum_contact_age_s() > self._timing.challenge_s and not self.history_guard.is_blank:
+            self.majority.challenge(self._contacts.addresses, now_s)
         with self._condemn_on_corruption:
             self._compare_state()
             self.scrub.step(now_s)
@@ -487,6 +498,10 @@ class Raft(Chassis):
         if type(message) is not AppendReply:  # a reply may restore quorum contact; the next tick checks
             self._check_quorum(now_s)
         if not self._accepts_message(node.id, message):
+            return
+        if self.majority.owns(message):
+            if self.history_guard.shares_history(history):
+                self.majority.receive(node.id, message)
             return
         admitted = self.history_guard.admit(node.id, history, message)
         if admitted is not None:

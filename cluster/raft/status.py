@@ -22,6 +22,7 @@ def status_of(machine: Raft, now_s: float) -> ConsensusStatus:
         applied_index=applied.index,
         digest=applied.digest.hex(),
         quorum_contact_age_s=machine.quorum_contact_age_s(),
+        majority_responds=machine.majority.is_recent(now_s),
         cluster_time_ms=applied.cluster_time_ms,
         membership_index=machine.log.configurations.index if machine.log.configurations.index > 1 else 0,
         restored_index=machine.machine.restored_at,

@@ -33,6 +33,7 @@ class Timing:
     silence_tolerance_s: added to the election timeout while the session to the leader is open, and to `step_down_s`
         while sessions to a quorum are open: a silent peer with an open session is probably only slow.
     quorum_timeout_s: after a silence of this length, received messages count as stale until proved fresh.
+    challenge_s: a node whose quorum contact is older challenges the members directly, at this interval.
     step_down_s: a leader without quorum contact for this long steps down. It is longer than an election, so that a
         leader that is only short of CPU stays leader; reads do not depend on it.
     transfer_timeout_s: how long a leader pauses proposals for a leadership transfer before aborting it.
@@ -65,6 +66,7 @@ class Timing:
     election_max_s: float = 0.6
     silence_tolerance_s: float = 0.0
     quorum_timeout_s: float = 0.3
+    challenge_s: float = 0.5
     step_down_s: float = 1.0
     transfer_timeout_s: float = 0.6
     transfer_backoff_s: float = 0.5

@@ -1,5 +1,8 @@
 """Automatic sealing when a node loses its quorum or is removed from the cluster.
 
+A node seals when it is isolated, not when it lacks a leader. While it reaches a majority but no leader, it keeps its
+keys, and after the grace period it serves no clients (`check_leader`).
+
 Quorum contact is checked by a timer and on every request. The timer alone is not enough: a process that resumes after a
 pause may serve a request before its timer fires. Requests therefore get the barrier from here, after the check.
 
@@ -31,6 +34,7 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.proto.errors import NoLeader
 from holdfast.storage.barrier import Barrier
 
 REASON = "this node was removed from the cluster"
@@ -209,6 +213,8 @@ class QuorumGuard:
         self._watch: QuorumWatch | None = None
         self._timer: Handle | None = None
         self._unsubscribe: Callable[[], None] | None = None
+        self._lacks_leader = False
+        """Whether the last check found contact with a majority, but none with a leader for the grace period."""
         self.lost_quorum = False
         """Whether this guard sealed the node and it has not been unsealed since."""
 
@@ -241,8 +247,10 @@ class QuorumGuard:
             return
         before_s = watch.seen_s
         now_s = self._runtime.monotonic()
-        age_s, alone = self._consensus.contact()
-        verdict = watch.observe(now_s, age_s, alone=alone)
+        contact = self._consensus.contact()
+        age_s = contact.majority_age_s
+        verdict = watch.observe(now_s, age_s, alone=contact.alone)
+        self._lacks_leader = watch.armed and contact.leader_age_s > self._grace_s
         if verdict is WatchResult.HOLD or self._seal.sealed:
             return
         self.lost_quorum = True
@@ -255,16 +263,31 @@ class QuorumGuard:
         _log.warning("sealed_on_quorum_loss", cause=verdict.value, grace_s=self._grace_s, contact_age_s=round(age_s, 3))
         self._on_sealed()
 
+    def check_leader(self) -> None:
+        """Raise NoLeader if only its contact with a majority keeps this node unsealed."""
+        self.check()
+        if not self._lacks_leader or self._seal.sealed:
+            return
+        if self._consensus.contact().leader_age_s > self._grace_s:  # a leader may have returned since the check
+            raise NoLeader(
+                f"this node has had no leader for over {self._grace_s:g} s, so it serves not even stale reads: use"
+                " another node, or retry. `holdfast status` shows what to check"
+            )
+
     def seconds_until_seal(self) -> float | None:
         """Return how long this node stays unsealed without further quorum contact.
 
         None if no countdown applies: the node is sealed, is the only voter, has had no contact since it was unsealed,
-        or does not seal on quorum loss.
+        has no leader but reaches a majority, or does not seal on quorum loss.
         """
         if self._watch is None or not self._watch.armed or self._seal.sealed:
             return None
-        age_s, alone = self._consensus.contact()
-        return None if alone else max(0.0, self._grace_s - age_s)
+        contact = self._consensus.contact()
+        if contact.alone:
+            return None
+        if contact.majority_age_s < contact.leader_age_s and self._consensus.status().majority_responds:
+            return None
+        return max(0.0, self._grace_s - contact.majority_age_s)
 
     def _on_timer(self) -> None:
         self._timer = self._call_later(self._interval_s, self._on_timer)
@@ -276,5 +299,6 @@ class QuorumGuard:
         self.lost_quorum = False
         if self._watch is not None:
             now_s = self._runtime.monotonic()
-            age_s, alone = self._consensus.contact()
-            self._watch.opened(now_s, age_s, alone=alone)
+            contact = self._consensus.contact()
+            self._watch.opened(now_s, contact.majority_age_s, alone=contact.alone)
+            self._lacks_leader = self._watch.armed and contact.leader_age_s > self._grace_s

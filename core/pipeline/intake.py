@@ -54,6 +54,8 @@ class Intake:
     methods: Mapping[str, Hooks]
     gate: Callable[[], Barrier]
     """Returns the open barrier; raises Uninitialized or Sealed."""
+    check_leader: Callable[[], None]
+    """See `Guards.check_leader`."""
     role: Callable[[], ClusterRole]
     waited_s: Callable[[], float]
     """Returns how long a request may have waited unread (`SuspensionDetector`)."""

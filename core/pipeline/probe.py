@@ -30,6 +30,7 @@ class Probe:
     async def catch_up(self) -> None:
         """Pass the read barrier, or raise what a read would."""
         await self.intake.until_current(Deadline(LEADER_WAIT_S))
+        self.intake.check_leader()
 
     async def admit(self) -> None:
         """Take a request as far as the lookup of its token, or raise what any request would."""

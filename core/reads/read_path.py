@@ -189,9 +189,13 @@ class ReadPath:
         return any(request.consistency is not Consistency.STALE for request in requests)
 
     async def _release(self, outcomes: Mapping[int, Outcome], audit: BatchAudit) -> dict[int, Outcome]:
-        """Return the outcomes once they are audited. A read that was not recorded gets AuditFailed. Raises Sealed."""
+        """Return the outcomes once they are audited. A read that was not recorded gets AuditFailed.
+
+        Raises Sealed or NoLeader.
+        """
         failures = await audit.wait()
         self._withhold_if_sealed()
+        self.intake.check_leader()
         return {**outcomes, **failures}
 
     async def _read_together(

@@ -91,6 +91,7 @@ class Inputs(Redacted, frozen=True, kw_only=True):
         try:
             if (check_serving := self.intake.role().check_serving) is not None:
                 check_serving()
+            self.intake.check_leader()
             return self.keyring is not None and self.keyring != self.intake.gate().fence
         except HoldfastError:
             return True  # the next authorization reports it

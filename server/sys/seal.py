@@ -46,6 +46,15 @@ OPERATOR_SEALED = "an operator sealed it"
 CONTACT_LOST_S = 1.0
 """Quorum contact counts as lost after this long. It is normally confirmed many times per second."""
 
+_NO_MAJORITY = (
+    "This node has no contact with a majority. Start the nodes that are down, sealed or not, and"
+    " check their connections with `holdfast operator diagnose -config=FILE` on each host."
+)
+_NO_LEADER = (
+    "This node reaches a majority, but no leader. If that lasts, check the voters' disks and CPU load, and"
+    " their connections with `holdfast operator diagnose -config=FILE` on each host."
+)
+
 _WORKING = (Health.HEALTHY, Health.UNCHECKED)
 
 
@@ -58,6 +67,7 @@ def next_step(
     join_problem: str = "",
     foreign_peers: Sequence[str] = (),
     initialization: str = "",
+    majority_responds: bool = False,
 ) -> str:
     """Return the most urgent advice for the operator, or an empty string if no action is needed.
 
@@ -67,6 +77,7 @@ def next_step(
     join_problem: why the last attempt of `cluster.retry_join` failed.
     foreign_peers: the peers that have another history.
     initialization: the state of an unfinished self-initialization.
+    majority_responds: as in ConsensusStatus.
     """
     if foreign_peers:
         return f"{describe_foreign_peers(foreign_peers)}."
@@ -85,11 +96,8 @@ def next_step(
             f" {status.node_id} CLUSTER_ADDRESS API_ADDRESS`."
         )
     if not status.leader_id or status.quorum_contact_age_s > CONTACT_LOST_S:
-        return (
-            "This node has no contact with a majority. Start the nodes that are down, sealed or not, and"
-            " check their connections with `holdfast operator diagnose -config=FILE` on each host."
-            + (" Unseal it after that." if status.sealed else "")
-        )
+        advice = _NO_LEADER if majority_responds else _NO_MAJORITY
+        return f"{advice} Unseal it after that." if status.sealed else advice
     if not status.initialized:
         return "Initialize the cluster, once: `holdfast operator init`."
     if status.sealed:
@@ -358,6 +366,7 @@ class SealPaths:
             unhealthy=unhealthy,
             join_problem=self._join_problem(),
             foreign_peers=foreign_peers,
+            majority_responds=consensus.majority_responds,
             initialization=self._initialization_advice(),
         )
         remaining_s, drill = self._seconds_until_seal(), self._in_drill()

@@ -8,6 +8,7 @@ from typing import Any
 from holdfast.cluster.raft.consensus import (
     Consensus,
     ConsensusStatus,
+    Contact,
     Listener,
     Member,
     Outcome,
@@ -83,7 +84,7 @@ class InstrumentedConsensus(Consensus):
     def leader_term(self) -> int:
         return self._inner.leader_term()
 
-    def contact(self) -> tuple[float, bool]:
+    def contact(self) -> Contact:
         return self._inner.contact()
 
     def overdue(self) -> bool:

@@ -22,6 +22,7 @@ from holdfast.cluster.raft.consensus import (
     Applied,
     Conflicted,
     ConsensusStatus,
+    Contact,
     Duplicate,
     Listener,
     Member,
@@ -96,6 +97,7 @@ class LocalConsensus:
         self.holds_lease = False
         self.overdue_turns = 0
         self.quorum_contact_age_s = 0.0
+        self.majority_responds = False
         self.faults: deque[Fault] = deque()
         self.proposed: list[Batch] = []
         self.most_at_once = 0
@@ -250,9 +252,13 @@ class LocalConsensus:
     def leader_term(self) -> int:
         return self.term if self._role is Role.LEADER and self._ready else 0
 
-    def contact(self) -> tuple[float, bool]:
+    def contact(self) -> Contact:
         self._check_running()
-        return self.quorum_contact_age_s, [one.node_id for one in self.members.values() if one.voter] == [self.node_id]
+        return Contact(
+            leader_age_s=self.quorum_contact_age_s,
+            majority_age_s=0.0 if self.majority_responds else self.quorum_contact_age_s,
+            alone=[one.node_id for one in self.members.values() if one.voter] == [self.node_id],
+        )
 
     def overdue(self) -> bool:
         self.overdue_turns -= 1

@@ -139,7 +139,13 @@ class Stage:
     def __init__(self) -> None:
         self.now_ms = 0
         self.timing = Timing(
-            heartbeat_s=0.04, idle_heartbeat_s=0.04, commit_lag_s=0.0, tick_s=0.0, rest_s=0.1, step_down_s=0.3
+            heartbeat_s=0.04,
+            idle_heartbeat_s=0.04,
+            commit_lag_s=0.0,
+            tick_s=0.0,
+            rest_s=0.1,
+            step_down_s=0.3,
+            challenge_s=float("inf"),  # challenges are not part of Raft
         )
         self.limits = Limits(groups_in_flight=1000)
         self.initial: tuple[str, ...] = ()

@@ -12,7 +12,7 @@ from support.raft_world import Process, Queue, World
 from support.sim.checks import PACE, Violation
 
 from holdfast.cluster.raft.admission import admit
-from holdfast.cluster.raft.consensus import Outcome
+from holdfast.cluster.raft.consensus import Contact, Outcome
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.quorum_guard import QuorumGuard
 from holdfast.core.background.suspension import SuspensionDetector
@@ -115,18 +115,18 @@ class Front:
 
     # The guard's dependencies
 
-    def contact(self) -> tuple[float, bool]:
+    def contact(self) -> Contact:
         """See Consensus. The reported quorum contact is checked against the oracle."""
-        own_age_s, alone = self.process.machine.contact()
+        contact = self.process.machine.contact()
         world = self._world
-        age_s = own_age_s / (1.0 - world.clock_spread)
+        age_s = contact.majority_age_s / (1.0 - world.clock_spread)
         bound_s = world.checks.quorum_bound_s(self.process, world.now_s)
         if world.now_s - age_s > bound_s + self._patience_s:
             raise Violation(
                 f"{self.process.node_id} claims contact with a quorum {age_s:.3f} s ago; "
                 f"it can know of none since {world.now_s - bound_s:.3f} s"
             )
-        return own_age_s, alone
+        return contact
 
     @property
     def _patience_s(self) -> float:
@@ -224,12 +224,13 @@ class Front:
         if self.keys.sealed:
             self._world.trace.count("refused by a sealed node", self.process.node_id)
             raise Sealed("this node holds no keys")
+        self.guard.check_leader()
 
     def _answer(self, keys: Sequence[bytes], on_found: OnFound) -> None:
         """Evaluate a read, wait for its audit entry, and respond unless the node has sealed meanwhile, as core does."""
         try:
             self._gate()
-        except Sealed as error:
+        except (Sealed, NoLeader) as error:
             on_found(error, 0)
             return
         found, applied = self._found(keys), self.process.machine.machine.applied.index
@@ -243,7 +244,7 @@ class Front:
         """Whether a response that was evaluated earlier may still be sent."""
         try:
             self._gate()
-        except Sealed:
+        except (Sealed, NoLeader):
             return False
         return True
 
