@@ -73,7 +73,6 @@ NODE_SETTINGS = frozenset(
         "metrics.bind",
         "seal.provider_check_interval",
         "seal.provider_keys",
-        "raft.leader_lease",
         "raft.log_tail",
         "memory_lock",
         "cache_size",
@@ -124,6 +123,7 @@ CLUSTER_SETTINGS: Mapping[str, ClusterSetting] = {
     "seal.share_with_peers": ClusterSetting(effective=lambda config: config.seal.shares_with_peers),
     "seal.providers": _manual("this node's credentials for each auto-unseal provider", compared=sorted),
     "raft.election_timeout": ClusterSetting(effective=lambda config: float(election_timeout_s(config))),
+    "raft.leader_lease": _PLAIN,
     "snapshots.target": ClusterSetting(
         compared=lambda target: forms.without_userinfo(target).rstrip("/"),
         copied=forms.without_userinfo,

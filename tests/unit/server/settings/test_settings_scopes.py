@@ -56,7 +56,7 @@ seal:
   providers:
     a: {type: transit, token: CREDENTIAL}
     b: {type: awskms, access_key: CREDENTIAL, secret_key: CREDENTIAL, session_token: CREDENTIAL}
-raft: {election_timeout: 3s}
+raft: {election_timeout: 3s, leader_lease: false}
 snapshots:
   target: s3://backups/london
   interval: 1h
@@ -152,6 +152,10 @@ def test_node_does_not_start_until_withheld_audit_uri_is_supplied() -> None:
 )
 def test_equivalent_configurations_do_not_differ(first: str, second: str) -> None:
     assert compare(OWN + first, OWN + second) == []
+
+
+def test_differing_leader_lease_is_reported() -> None:
+    assert compare(OWN, OWN + "raft: {leader_lease: false}") == ["raft.leader_lease"]
 
 
 def test_absent_section_is_one_difference() -> None:
