@@ -100,7 +100,7 @@ def convert(path: Path, *, data_dir: str = "") -> tuple[dict[str, Any], list[str
     files = _read_files(path)
     translation = vault_config.translate(path, files, os.environ, converting=True, data_dir=data_dir)
     config = _validate_translation(translation, path, _folder_of(files))
-    return translation.document, [*map(str, translation.notes), *_risk_warnings(config, path)]
+    return translation.document, [*map(str, translation.notes), *_list_warnings(config, path)]
 
 
 class Review(NamedTuple):
@@ -173,13 +173,16 @@ def _load_files(path: Path, files: Mapping[Path, str], warn: Callable[[str], Non
         warnings = [str(note) for note in translation.warnings]
     else:
         config, warnings = _validate(_parse_yaml(files[path], path), path, _folder_of(files)), []
-    for warning in (*warnings, *_risk_warnings(config, path)):
+    for warning in (*warnings, *_list_warnings(config, path)):
         warn(warning)
     return config
 
 
-def _risk_warnings(config: NodeConfig, path: Path) -> list[str]:
-    return [f"{path}: {risk.field}: {risk}" for risk in node_risks(config)]
+def _list_warnings(config: NodeConfig, path: Path) -> list[str]:
+    warnings = [f"{path}: {risk.field}: {risk}" for risk in node_risks(config)]
+    if config.initialize is not None and not config.seal.is_declared:  # no error: an existing cluster ignores it
+        warnings.append(f"{path}: initialize: {initialize_settings.NEEDS_SEAL}")
+    return warnings
 
 
 def _validate_translation(translation: vault_config.Translation, path: Path, folder: Path) -> NodeConfig:
@@ -385,17 +388,6 @@ def _plugin_problems(config: NodeConfig) -> list[tuple[str, str]]:
     return problems
 
 
-def _initialize_problems(config: NodeConfig) -> list[tuple[str, str]]:
-    if config.initialize is None:
-        return []
-    problems = list(initialize_settings.find_problems(config.initialize))
-    if not config.seal.is_declared:
-        problems.append(("initialize", "needs auto-unseal: set seal.provider_keys and seal.on_quorum_return: auto"))
-    if not (config.cluster.retry_join or config.cluster.initial_members):
-        problems.append(("initialize", "needs the cluster's nodes in cluster.retry_join or cluster.initial_members"))
-    return problems
-
-
 def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
     """Return (field, problem) for every validation failure."""
     problems: list[tuple[str, str]] = []
@@ -413,7 +405,8 @@ def _problems(given: NodeConfig, config: NodeConfig) -> list[tuple[str, str]]:
         problems.append(("cluster.secret_file", "cannot be combined with cluster.tls; remove one of the two"))
     problems += _seal_problems(config.seal)
     problems += _plugin_problems(config)
-    problems += _initialize_problems(config)
+    if config.initialize is not None:
+        problems += initialize_settings.find_problems(config.initialize)
     problems += snapshot_config.problems(config.snapshots)
     if config.hsm is not None:
         problems += [(f"hsm.{field}", text) for field, text in provider_credentials.problems(config.hsm)]

@@ -106,10 +106,12 @@ from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
+from holdfast.server.initialization.backups import has_lasting_target
+from holdfast.server.initialization.lone_founder import LoneFounderMonitor
 from holdfast.server.initialization.progress import InitializationGate
 from holdfast.server.initialization.service import SelfInitialization
 from holdfast.server.initialization.survey import Survey
-from holdfast.server.join.automatic import AutomaticJoin
+from holdfast.server.join.automatic import AutomaticJoin, defers_founding
 from holdfast.server.join.service import Joining
 from holdfast.server.members.client_count import ClientCount
 from holdfast.server.members.destinations import ClusterDestinations
@@ -276,7 +278,7 @@ class Node:
                 cluster_address=config.cluster.advertise,
                 api_address=config.api.advertise,
             ),
-            initial_members=_members(config),
+            initial_members=() if defers_founding(config) else _members(config),
             journal_store=self._journal,
             state=self._home,
             links=self._network,
@@ -495,15 +497,21 @@ class Node:
     def _plan_initialization(self) -> None:
         """Create the loop by which a new cluster initializes itself."""
         join = self._automatic_join
+        self._survey = Survey(
+            self._config, raft=self._raft, network=self._network, join=join, target=self._snapshot_target
+        )
+        self._lone_founder = LoneFounderMonitor(self._consensus, self._survey)
+        if self._config.initialize is not None:
+            self._loops.append(self._leader_loop("join list", self._lone_founder.step))
         self._initialization = SelfInitialization(
             settings=self._config.initialize,
+            has_declared_seal=self._config.seal.is_declared,
+            has_lasting_target=has_lasting_target(self._config),
             consensus=self._consensus,
             seal=self._seal,
             barrier=self._barrier,
             gate=self._initialization_gate,
-            survey=Survey(
-                self._config, raft=self._raft, network=self._network, join=join, target=self._snapshot_target
-            ),
+            survey=self._survey,
             join=join,
             enrolment=self._sealing.enrolment,
             bootstrap=self._bootstrap,
@@ -637,7 +645,7 @@ class Node:
 
     def _failed_checks(self) -> tuple[FailedCheck, ...]:
         backups = [] if self._backup_target is None else self._backup_target.failures()
-        return (*self._links.failures(), *self._certificates.failures(), *backups)
+        return (*self._links.failures(), *self._certificates.failures(), *backups, *self._lone_founder.failures())
 
     def _service_changed(self) -> None:
         self._grpc_health.refresh()
@@ -782,13 +790,14 @@ class Node:
     def _on_inconsistent(self, found: Inconsistency) -> None:
         self._inconsistencies.report(found)
 
-    def _accepts(self, _node_id: str, kind: Kind) -> bool:
+    def _accepts(self, node_id: str, kind: Kind) -> bool:
         """Return whether to accept a message from a node that is not a known member.
 
         A node without leader contact (it is joining, or membership changed while it was down) accepts Raft messages
         from any node with a certificate from the cluster CA, because that node may be the leader. RPCs are accepted
         only from members.
         """
+        self._survey.contacts.note(node_id)
         return kind is Kind.RAFT and self._raft.accepts_unknown_peers()
 
     def _barrier(self) -> Barrier:
@@ -796,8 +805,12 @@ class Node:
         try:
             return self._sealing.barrier
         except Uninitialized:
-            if not self._raft.status().peers:
+            if not (self._raft.status().peers or defers_founding(self._config)):
                 raise not_joined() from None
+            if self._config.initialize is not None:
+                raise Uninitialized(
+                    "the cluster is not initialized yet: `holdfast status` shows why it waits"
+                ) from None
             raise
 
     async def _can_audit(self) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 
 import structlog
@@ -15,11 +15,13 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.request import Request, Response
 from holdfast.proto import unseal_keys
 from holdfast.proto.errors import AlreadyInitialized, Conflict, FailedPrecondition, InvalidArgument, Unimplemented
+from holdfast.server.initialization.backups import NO_LASTING_TARGET
 from holdfast.server.initialization.obstacle import Obstacle
 from holdfast.server.initialization.progress import InitializationGate, Progress, load_progress, store_progress
 from holdfast.server.initialization.runner import TIMEOUT_S, RequestRunner
-from holdfast.server.initialization.settings import InitializeSettings, load_recipients
+from holdfast.server.initialization.settings import NEEDS_SEAL, InitializeSettings, load_recipients
 from holdfast.server.initialization.survey import Survey
+from holdfast.server.initialization.voters import confirm_voters, expect_voters
 from holdfast.server.join.automatic import AutomaticJoin
 from holdfast.server.provider_entries import ProviderEnrolment
 from holdfast.storage.barrier import Barrier
@@ -42,6 +44,8 @@ class SelfInitialization:
     """Runs on every node, because one without the section must report an unfinished initialization too."""
 
     settings: InitializeSettings | None
+    has_declared_seal: bool
+    has_lasting_target: bool
     consensus: Consensus
     seal: SealManager
     barrier: Callable[[], Barrier]
@@ -68,6 +72,8 @@ class SelfInitialization:
             return f"Self-initialization waits: {self._problem}. This node is waiting to join: {self.join.problem}."
         if self._problem:
             return f"Self-initialization waits: {self._problem}."
+        if is_creating and not self.survey.contacts.has_listened:
+            return "Self-initialization waits a few seconds: this node listens for the members of an existing cluster."
         return "The cluster initializes itself once all nodes run. If it does not finish, see the leader's status."
 
     async def step(self) -> float:
@@ -87,8 +93,13 @@ class SelfInitialization:
         return POLL_S if self.seal.sealed or self.gate.is_pending() else IDLE_S
 
     async def _create_cluster(self, settings: InitializeSettings) -> None:
+        await self.survey.contacts.listen()
+        if self.seal.initialized:  # it has joined a cluster meanwhile
+            return
         is_member = bool(self.consensus.status().peers)
-        await self.survey.check_no_cluster()
+        founders = await self.survey.find_founders()
+        if not self.has_declared_seal:
+            raise Obstacle(NEEDS_SEAL)
         try:
             recipients = load_recipients(settings)
         except (InvalidArgument, Unimplemented) as error:
@@ -99,13 +110,14 @@ class SelfInitialization:
             except (Conflict, FailedPrecondition):
                 raise Obstacle("another node or request is founding the cluster") from None
         if self.consensus.leads():
-            await self._create_keys(recipients, settings.threshold)
+            await self._create_keys(recipients, settings.threshold, founders)
 
-    async def _create_keys(self, recipients: Recipients, threshold: int) -> None:
+    async def _create_keys(self, recipients: Recipients, threshold: int, founders: Collection[str]) -> None:
         """Commit the keys, the providers' wraps, the encrypted unseal keys and the progress in one batch."""
 
         async def bootstrap(txn: Transaction) -> None:
             store_progress(txn, Progress(root_token=await self.bootstrap(txn), client=self.runtime.random_bytes(16)))
+            expect_voters(txn, founders)
 
         async def make_records(new: Initialization[None]) -> Sequence[Put]:
             keys = unseal_keys.EncryptedUnsealKeys(
@@ -114,7 +126,9 @@ class SelfInitialization:
                 fingerprints=recipients.fingerprints(),
                 keys=recipients.encrypt(new.shares.texts),
             )
-            return [await self.enrolment.wrap_new_key(new), Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys))]
+            wraps = await self.enrolment.wrap_new_key(new)
+            self.survey.check_no_contact()  # the providers may have been slow
+            return [wraps, Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys))]
 
         try:
             await self.seal.initialize(
@@ -137,12 +151,15 @@ class SelfInitialization:
             consensus=self.consensus, barrier=self.barrier, handle=self.handle, runtime=self.runtime, progress=progress
         )
         try:
+            await confirm_voters(self.consensus, Transaction(self.consensus, self.barrier()))
             await runner.run(self._require_settings().requests)
         except Obstacle as obstacle:
             await runner.report(obstacle.summary)
             raise
         log.info("self_initialized")
         self.event("self_initialized")
+        if not self.has_lasting_target:
+            log.warning("self_initialization_may_repeat", message=NO_LASTING_TARGET.sentence)
 
     def _require_settings(self) -> InitializeSettings:
         if self.settings is None:

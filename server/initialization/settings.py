@@ -21,6 +21,11 @@ REQUESTS_MAX = 500
 
 NAMESPACE_HEADER = "x-vault-namespace"
 
+NEEDS_SEAL = (
+    "a new cluster needs auto-unseal to initialize itself: set seal.provider_keys and seal.on_quorum_return: auto."
+    " For a key in a file, use the provider age (docs/operations/auto-unseal.md)"
+)
+
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.-]{0,199}")
 
 

@@ -128,10 +128,11 @@ class AutomaticJoin:
     async def found_cluster(self) -> None:
         """Make this node the only member of a new cluster, and wait until it leads. Called before `sys/init`.
 
-        Does nothing without `cluster.retry_join`. Raises FailedPrecondition if a node at those addresses has a cluster,
-        Unavailable if one does not answer, and Conflict while another call is in progress.
+        Does nothing on a node that waits to be added. Raises FailedPrecondition if a node in `cluster.retry_join` has a
+        cluster, Unavailable if one does not answer, and Conflict while another call is in progress.
         """
-        if not self._config.cluster.retry_join:
+        is_sole_founder = defers_founding(self._config)
+        if not (self._config.cluster.retry_join or is_sole_founder):
             return
         if self._founding:
             raise Conflict("another request is initializing this node; check `holdfast status`")
@@ -140,7 +141,7 @@ class AutomaticJoin:
         try:
             async with self._asking:
                 reply = await self._ask_all()
-                if reply.unanswered and not override.exists():
+                if reply.unanswered and not (is_sole_founder or override.exists()):
                     raise Unavailable(
                         "this node does not start a cluster, because a node in cluster.retry_join did not answer and"
                         f" may already have one ({'; '.join(reply.unanswered)}). Start all nodes with the same cluster"
@@ -222,6 +223,10 @@ class AutomaticJoin:
 
     # The member
 
+    def admits(self, node_id: str) -> bool:
+        """Return whether this node, as the leader, adds a node that asks to join."""
+        return any(fnmatchcase(node_id, pattern) for pattern in self._config.cluster.join_ids or ())
+
     async def _serve(self, node_id: str, payload: bytes) -> bytes:
         status = self._raft.status()
         if len(status.peers) <= 1:
@@ -259,7 +264,7 @@ class AutomaticJoin:
                     f"{known.node_id} is a member at {known.cluster_address}: use another node id and address, or"
                     f" run `holdfast operator raft remove-peer {known.node_id}`"
                 )
-        if not any(fnmatchcase(node_id, pattern) for pattern in self._config.cluster.join_ids or ()):
+        if not self.admits(node_id):
             raise PermissionDenied(
                 f"the leader's cluster.join_ids does not match {node_id}: add the node with"
                 " `holdfast operator raft join`"
@@ -284,6 +289,15 @@ class AutomaticJoin:
             api_address=request.api_address,
             voter=True,
         )
+
+
+def defers_founding(config: NodeConfig) -> bool:
+    """Return whether the node is the only initial member of a cluster that initializes itself.
+
+    It starts with an empty log. Otherwise it would elect itself at once, and then reject the cluster that grew from it.
+    """
+    initial_ids = [member.node_id for member in config.cluster.initial_members]
+    return config.initialize is not None and initial_ids == [config.node_id]
 
 
 async def resolve_all(addresses: Iterable[str]) -> list[str]:

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import threading
 from collections.abc import Callable
-from concurrent.futures import Future
 
 import structlog
 
 from holdfast.proto.errors import Unavailable
 from holdfast.server.service.checks import Check, FailedCheck
+from holdfast.server.snapshots import target_thread
 from holdfast.server.snapshots.targets import Target
 
 EVERY_S = 300.0
@@ -38,13 +37,9 @@ class BackupTargetMonitor:
         if not self._may_contact():
             self._problem = None
             return INACTIVE_S
-        outcome: Future[None] = Future()
-        outcome.set_running_or_notify_cancel()
-        # A pool's thread would keep the process from exiting while the target hangs.
-        threading.Thread(target=self._check, args=(outcome,), name="backup target", daemon=True).start()
         overdue = asyncio.get_running_loop().call_later(TIMEOUT_S, self._note, f"{self._target.label} does not respond")
         try:
-            await asyncio.wrap_future(outcome)
+            await target_thread.start_call(self._target.check_writable)
         except Unavailable as error:
             self._note(error.message)
             return RETRY_S
@@ -52,14 +47,6 @@ class BackupTargetMonitor:
             overdue.cancel()
         self._problem = None
         return EVERY_S
-
-    def _check(self, outcome: Future[None]) -> None:
-        try:
-            self._target.check_writable()
-        except Exception as error:  # noqa: BLE001 - raised again in `step`
-            outcome.set_exception(error)
-        else:
-            outcome.set_result(None)
 
     def _note(self, problem: str) -> None:
         if problem != self._problem:

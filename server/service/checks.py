@@ -18,6 +18,7 @@ class Check(enum.StrEnum):
     PEER_CERTIFICATE = "peer_certificate"
     API_CERTIFICATE = "api_certificate"
     BACKUP_TARGET = "backup_target"
+    JOIN_LIST = "join_list"
 
 
 class FailedCheck(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -52,6 +53,10 @@ _EXPLANATIONS: dict[str, Explanation] = {
     Check.BACKUP_TARGET: Explanation(
         "cannot write to snapshots.target, so it saves no backups while it leads",
         "see `backup_target_unusable` in its log; under systemd, add a directory to ReadWritePaths",
+    ),
+    Check.JOIN_LIST: Explanation(
+        "could found a second cluster after losing its data, because its file has `initialize` and lists no other node",
+        "list all members in cluster.retry_join, or remove the initialize section, and restart it",
     ),
 }
 
