@@ -54,6 +54,7 @@ _TYPE_NUMBERS = {
     "hmac": 11,
 }
 _TYPE_NAMES = {number: name for name, number in _TYPE_NUMBERS.items()}
+_COUNTER_MODE = 0
 _HKDF = 1
 _ATTRIBUTES, _TTL, _SEPARATE_CBC = "holdfast_attributes", "holdfast_version_ttl", "holdfast_separate_cbc"
 """The fields that Holdfast adds to a transit key backup, which Vault ignores."""
@@ -74,7 +75,7 @@ def encode_backup(name: str, key: Key, secrets: Mapping[int, Material]) -> str:
         "key_size": key.key_size,
         "keys": {str(number): entry for number, entry in entries.items() if number >= key.min_decryption},
         "derived": key.derived,
-        "kdf": _HKDF if key.derived else 0,
+        "kdf": _HKDF if key.derived and not key.counter_kdf else _COUNTER_MODE,
         "convergent_encryption": key.convergent,
         "exportable": key.exportable,
         "min_decryption_version": key.min_decryption,
@@ -137,10 +138,6 @@ def _decode_policy(policy: Mapping[str, Any], archive: list[Any], key_id: str) -
     kind = TYPES.get(_TYPE_NAMES.get(policy["type"], policy["type"]))
     if kind is None:
         raise InvalidArgument("the key type is not supported")
-    if policy["derived"] and policy["kdf"] != _HKDF:
-        raise InvalidArgument(
-            "the key uses the key derivation of Vault 0.2: rotate the key in Vault and rewrap its ciphertexts"
-        )
     oldest = policy["min_available_version"]
     entries = dict(enumerate(archive, oldest)) | {int(number): entry for number, entry in policy["keys"].items()}
     versions, secrets = {}, {}
@@ -154,6 +151,7 @@ def _decode_policy(policy: Mapping[str, Any], archive: list[Any], key_id: str) -
         versions=versions,
         key_size=int(policy.get("key_size", 0)),
         derived=bool(policy["derived"]),
+        counter_kdf=_uses_counter_mode(kind, policy),
         convergent=bool(policy["convergent_encryption"]),
         exportable=bool(policy["exportable"]),
         allow_plaintext_backup=bool(policy["allow_plaintext_backup"]),
@@ -170,6 +168,17 @@ def _decode_policy(policy: Mapping[str, Any], archive: list[Any], key_id: str) -
         else None,
     )
     return str(policy["name"]), key, secrets
+
+
+def _uses_counter_mode(kind: KeyType, policy: Mapping[str, Any]) -> bool:
+    if not policy["derived"] or policy["kdf"] == _HKDF:
+        return False
+    if policy["kdf"] != _COUNTER_MODE or policy["convergent_encryption"]:
+        raise InvalidArgument(
+            "its key derivation is neither HKDF nor, without convergent encryption, counter mode: encrypt its data"
+            " with a new key in Vault"
+        )
+    return kind.family is Family.AEAD  # Vault cannot sign in counter mode, so no Ed25519 signature depends on it
 
 
 def _encode_version(kind: KeyType, version: Version, secret: Material) -> dict[str, Any]:
@@ -205,7 +214,9 @@ def _encode_version(kind: KeyType, version: Version, secret: Material) -> dict[s
                     **_encode_rsa_private(private_key(kind, secret.key)),
                 }
         case Family.ED25519:
-            entry |= {"key": _base64(secret.key + version.public), "public_key": _base64(version.public)}
+            entry["public_key"] = _base64(version.public)
+            if version.has_private:
+                entry["key"] = _base64(secret.key + version.public)
         case _:
             entry["key"] = _base64(secret.key)
     return entry
@@ -261,6 +272,8 @@ def _decode_key_pair(kind: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, by
             )
         case Family.RSA:
             loaded = rsa.RSAPublicNumbers(entry["rsa_public_key"]["E"], entry["rsa_public_key"]["N"]).public_key()
+        case Family.ED25519 if not entry.get("key"):
+            return b"", public_key(kind, base64.b64decode(entry["public_key"], validate=True)).public_bytes_raw()
         case _:
             secret = base64.b64decode(entry["key"], validate=True)
             secret = secret[:32] if kind.family is Family.ED25519 else secret

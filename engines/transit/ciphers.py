@@ -66,6 +66,12 @@ def derive(secret: bytes, context: bytes, length: int) -> bytes:
     return HKDF(hashes.SHA256(), length, salt=None, info=context).derive(secret)
 
 
+def _derive_in_counter_mode(secret: bytes, context: bytes) -> bytes:
+    """Derive 256 bits as Vault 1.19 does for imported keys: the HMAC of the counter 0, the context and the length."""
+    check_context(context)
+    return hmac.digest(secret, bytes(4) + context + (256).to_bytes(4), "sha256")
+
+
 def check_context(context: bytes) -> None:
     """Raise InvalidArgument if the context of a derived key is empty."""
     if not context:
@@ -124,7 +130,9 @@ class _AeadCipher:
         cached = self._made.get(context)
         if cached is None:
             secret, size = self._secret, self._key.kind.size
-            if self._key.derived:
+            if self._key.counter_kdf:
+                secret = _derive_in_counter_mode(secret, context)
+            elif self._key.derived:
                 secret = derive(secret, context, size + _CONVERGENT_KEY_BYTES)
             algorithm = ChaCha20Poly1305 if self._key.type == "chacha20-poly1305" else AESGCM
             cached = algorithm(secret[:size]), context if self._convergent == 2 else secret[size:]

@@ -124,6 +124,7 @@ async def import_key(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
         imported=True,
         **rotation,
     )
+    await check_restorable(view, key)
     await store.save(view, name, None, key, {1: secret})
     return Response()
 
@@ -140,7 +141,8 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
     if key.in_hsm:
         return await _import_into_hsm(hsm, ctx, view, key, key.kind, secret, {})
     number = ctx.data["version"]
-    if not number and version.has_private and not key.versions[key.latest].has_private:
+    latest = key.versions[key.latest]
+    if not number and version.has_private and not latest.has_private and latest.public == version.public:
         number = key.latest
     if number:
         existing = key.versions.get(number)
@@ -154,6 +156,7 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
         changed = msgspec.structs.replace(key, versions=versions)
     else:
         changed = key.with_version(version, imported=True)
+    await check_restorable(view, changed)
     await store.save(view, name, key, changed, {number or changed.latest: secret})
     return Response()
 

@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.plugin import FeatureLevel, Generate, StorageView
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.engines.transit import store
-from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, KeyType, new_secret, public_key_bytes
+from holdfast.engines.transit.key_types import HMAC_BYTES_MIN, Family, KeyType, new_secret, public_key_bytes
 from holdfast.engines.transit.keyring import CONVERGENT, Key, Material, Version
 from holdfast.proto.errors import InvalidArgument
 
@@ -85,7 +85,13 @@ async def with_separate_cbc(view: StorageView, key: Key, version: Version) -> Ve
 
 
 async def check_restorable(view: StorageView, key: Key) -> None:
-    """Raise FailedPrecondition for a key from a backup that a 0.2.0 node of this cluster would misread."""
+    """Reject a restored or imported key that is unsafe, or that an older node of this cluster would misread."""
+    if key.kind.family is Family.ED25519 and not all(version.has_private for version in key.versions.values()):
+        if key.derived:
+            raise InvalidArgument("key derivation needs the private key: import that instead", field="public_key")
+        (await view.feature_level()).require(FeatureLevel.V0_7, "An Ed25519 key without its private key")
+    if key.counter_kdf:
+        (await view.feature_level()).require(FeatureLevel.V0_7, "A key that is derived in counter mode")
     if any(version.separate_cbc for version in key.versions.values()):
         (await view.feature_level()).require(FeatureLevel.V0_3, "Restoring a key that has a separate AES-CBC key")
 

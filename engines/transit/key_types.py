@@ -86,7 +86,7 @@ class KeyType:
     @property
     def imports_public_key(self) -> bool:
         """Whether a public key can be imported without its private key."""
-        return self.family in (Family.RSA, Family.ECDSA)
+        return self.family in (Family.RSA, Family.ECDSA, Family.ED25519)
 
     @property
     def is_costly(self) -> bool:
@@ -265,7 +265,7 @@ def read_private(kind: KeyType, value: bytes) -> bytes:
 def to_storage_format(kind: KeyType, key: Any) -> bytes:
     """Convert an asymmetric private key to storage format. Raises InvalidArgument if its type is not `kind`."""
     _check_type(kind, key.public_key())
-    if kind.imports_public_key:
+    if kind.family in (Family.RSA, Family.ECDSA):
         return _pkcs8(key)
     seed: bytes = key.private_bytes_raw()
     return seed
@@ -274,7 +274,9 @@ def to_storage_format(kind: KeyType, key: Any) -> bytes:
 def read_public(kind: KeyType, pem: str) -> bytes:
     """Validate an imported public key and convert it to storage format. Raises InvalidArgument."""
     if not kind.imports_public_key:
-        raise InvalidArgument("only RSA and ECDSA keys can be imported without their private key", field="public_key")
+        raise InvalidArgument(
+            "only RSA, ECDSA and Ed25519 keys can be imported without their private key", field="public_key"
+        )
     try:
         loaded = serialization.load_pem_public_key(pem.strip().encode())
     except (ValueError, TypeError, UnsupportedAlgorithm):

@@ -70,6 +70,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     type: the type of the latest version; older versions of an RSA key may have other sizes.
     min_encryption: the oldest version that a request may select for encryption; 0 for no minimum.
     key_size: the size in bytes, for type hmac.
+    counter_kdf: whether a derived key uses Vault's counter mode instead of HKDF. Needs feature level 6.
     auto_rotate_s: the automatic rotation period; 0 disables automatic rotation.
     version_ttl_s: the TTL of new versions; 0 if they do not expire.
     rotation_policy: how an Azure client expressed those two, and when it wants a notice (`rotation_periods`).
@@ -101,6 +102,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     restored: BackupEvent | None = None
     from_vault_api: bool = False
     duplicates_dismissed_through: int = 0
+    counter_kdf: bool = False
 
     @property
     def kind(self) -> KeyType:

@@ -261,6 +261,8 @@ async def _describe_key(view: StorageView, name: str, key: Key, context: bytes) 
         data["restore_info"] = _describe_backup_event(key.restored)
     if key.derived:
         data |= {"kdf": "hkdf_sha256", "convergent_encryption": key.convergent}
+        if key.counter_kdf:
+            data |= dict.fromkeys(("kdf", "kdf_mode"), "hmac-sha256-counter")
         if key.convergent:
             data["convergent_encryption_version"] = -1  # the scheme is set per version
     if kind.family is not Family.HMAC:

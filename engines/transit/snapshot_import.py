@@ -8,7 +8,7 @@ from holdfast.core.plugin import HandlerContext, Integer, Object, Response, Stor
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path
 from holdfast.engines.transit import store
 from holdfast.engines.transit.backup_format import decode_backup
-from holdfast.engines.transit.key_creation import new_id
+from holdfast.engines.transit.key_creation import check_restorable, new_id
 from holdfast.engines.transit.keyring import BackupEvent
 from holdfast.proto.errors import InvalidArgument
 
@@ -31,6 +31,7 @@ async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Store a key, or add versions to it. Its settings are those that were sent with its latest version."""
     name, restore_info = ctx.fields["name"], ctx.data["restore_info"]
     _, key, secrets = await ctx.compute(decode_backup, ctx.data["backup"], new_id(ctx))
+    await check_restorable(view, key)
     if restore_info is not None:
         key = msgspec.structs.replace(key, restored=BackupEvent(**restore_info))
     before = await store.find(view, name)

@@ -20,6 +20,7 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "engines.transit.keyring:Key.counter_kdf": "`check_restorable` rejects such a key below level 6",
     "engines.transit.keyring:Key.duplicates_dismissed_through": "a dismissal is rejected below level 6",
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""

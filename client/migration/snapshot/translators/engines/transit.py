@@ -22,8 +22,6 @@ _COMMON_TYPES = range(10)
 _HMAC, _OPENBAO_HMAC = 11, 10
 """Vault's 10 is a managed key, and OpenBao's 11 is XChaCha20-Poly1305. Only an HMAC key has a key_size."""
 
-_HKDF = 1
-
 _SETTINGS: Mapping[str, Any] = {
     **dict.fromkeys(("type", "key_size", "kdf", "convergent_version", "auto_rotate_period"), 0),
     **dict.fromkeys(("latest_version", "min_encryption_version", "min_available_version"), 0),
@@ -54,9 +52,6 @@ def _translate_key(scope: Scope, name: str) -> Iterator[Step]:
         policy["type"] = _HMAC
     elif policy["type"] not in _COMMON_TYPES:
         scope.leave_out(_KIND, name, "Holdfast cannot import managed, CMAC, XChaCha20, ML-DSA or hybrid keys")
-        return
-    if policy["derived"] and policy["kdf"] != _HKDF:
-        scope.leave_out(_KIND, name, "the key uses the key derivation of Vault 0.6.1: encrypt its data with a new key")
         return
     policy["min_decryption_version"] = max(1, stored.take("min_decryption_version", 1))
     versions = dict(enumerate(archive, policy["min_available_version"]))
