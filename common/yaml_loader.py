@@ -62,6 +62,11 @@ class BoundedLoader(yaml.SafeLoader):
             raise _error("invalid date, number or tagged value; quote it if it is text", node.start_mark) from None
 
 
+# Go's libraries, and so Helm, write the values "=" and "<<" without quotes. PyYAML gives them tags that it cannot load.
+BoundedLoader.add_constructor("tag:yaml.org,2002:value", BoundedLoader.construct_yaml_str)
+BoundedLoader.add_constructor("tag:yaml.org,2002:merge", BoundedLoader.construct_yaml_str)
+
+
 def load_yaml(text: str, loader: type[BoundedLoader] = BoundedLoader) -> Any:
     """Parse one document. Raises yaml.YAMLError."""
     return yaml.load(text, loader)  # noqa: S506 - a SafeLoader

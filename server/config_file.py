@@ -62,6 +62,7 @@ from holdfast.server.config import (
 )
 from holdfast.server.configuration.risks import node_risks
 from holdfast.server.initialization import settings as initialize_settings
+from holdfast.server.initialization.scalars import keep_text
 from holdfast.server.snapshots import snapshot_config
 from holdfast.server.vault_config.reader import Note, Severity
 
@@ -273,6 +274,9 @@ class _StrictLoader(BoundedLoader):
                     raise yaml.constructor.ConstructorError(None, None, f"'{key}' is given twice", key_node.start_mark)
                 seen.add(key)
         return node
+
+    def construct_document(self, node: yaml.Node) -> Any:
+        return super().construct_document(keep_text(node))
 
 
 def _yaml_problem(error: yaml.YAMLError) -> str:
