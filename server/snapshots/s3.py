@@ -10,6 +10,7 @@ import base64
 import hashlib
 import importlib
 import logging
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -32,9 +33,10 @@ class S3Target:
     """A snapshot target at a bucket and prefix."""
 
     def __init__(self, bucket: str, prefix: str, settings: S3Settings) -> None:
-        """Create the S3 client. Raises ConfigError if boto3 is missing or the settings are invalid."""
+        """Raises ConfigError if boto3 is missing or the settings are invalid. Credentials are not needed yet."""
         try:
             boto3 = importlib.import_module("boto3")
+            unsigned = importlib.import_module("botocore").UNSIGNED
             core = importlib.import_module("botocore.config")
             self._errors = importlib.import_module("botocore.exceptions")
             transfer = importlib.import_module("boto3.s3.transfer")
@@ -54,28 +56,47 @@ class S3Target:
         self._parts = transfer.TransferConfig(
             multipart_threshold=PART_BYTES, multipart_chunksize=PART_BYTES, max_concurrency=2
         )
+        self._settings = settings
+        self._config = core.Config(
+            s3={"addressing_style": "path" if settings.path_style else "auto"},
+            retries={"max_attempts": ATTEMPTS, "mode": "standard"},
+            connect_timeout=CONNECT_S,
+            read_timeout=READ_S,
+            # Not every store supports the newer checksums; `_add_digest` adds Content-MD5 instead.
+            request_checksum_calculation="when_required",
+            response_checksum_validation="when_required",
+        )
+        self._signing_client: Any = None
+        self._creating = threading.Lock()
         try:
-            self._client: Any = boto3.client(
-                "s3",
-                endpoint_url=settings.endpoint or None,
-                region_name=settings.region or None,
-                verify=settings.ca_file or None,
-                config=core.Config(
-                    s3={"addressing_style": "path" if settings.path_style else "auto"},
-                    retries={"max_attempts": ATTEMPTS, "mode": "standard"},
-                    connect_timeout=CONNECT_S,
-                    read_timeout=READ_S,
-                    # Not every store supports the newer checksums; `_add_digest` adds Content-MD5 instead.
-                    request_checksum_calculation="when_required",
-                    response_checksum_validation="when_required",
-                ),
-            )
-            for operation in ("PutObject", "UploadPart"):
-                self._client.meta.events.register(f"before-call.s3.{operation}", _add_digest)
+            self._session = boto3.Session()
+            self._create_client(self._config.merge(core.Config(signature_version=unsigned))).close()
         except (self._errors.BotoCoreError, ValueError) as error:
             raise ConfigError(
                 f"snapshots.s3: cannot create an S3 client from these settings ({type(error).__name__})"
             ) from None
+
+    def _create_client(self, config: Any) -> Any:
+        client = self._session.client(
+            "s3",
+            endpoint_url=self._settings.endpoint or None,
+            region_name=self._settings.region or None,
+            verify=self._settings.ca_file or None,
+            config=config,
+        )
+        for operation in ("PutObject", "UploadPart"):
+            client.meta.events.register(f"before-call.s3.{operation}", _add_digest)
+        return client
+
+    @property
+    def _client(self) -> Any:
+        """Created once credentials are found, because a client refreshes those, but never looks for them again."""
+        with self._creating:
+            if self._signing_client is None:
+                if self._session.get_credentials() is None:
+                    raise self._errors.NoCredentialsError
+                self._signing_client = self._create_client(self._config)
+            return self._signing_client
 
     @property
     def label(self) -> str:
@@ -99,7 +120,7 @@ class S3Target:
 
     def check_writable(self) -> None:
         """Begin an upload and abort it. A test object would stay in a bucket with versions or Object Lock."""
-        client = self._client
+        client = self._translated("list", lambda: self._client)
         place = {"Bucket": self._bucket, "Key": f"{self._prefix}holdfast-check"}
         self._translated("list", lambda: client.list_objects_v2(Bucket=self._bucket, Prefix=self._prefix, MaxKeys=1))
         if self._check_upload_id is None:
