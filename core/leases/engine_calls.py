@@ -30,15 +30,23 @@ from holdfast.core.plugin.leasing import (
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.proto.errors import Fatal, HoldfastError, Sealed
+from holdfast.proto.errors import Cancelled, Fatal, HoldfastError, NotAttempted, Rejected, Sealed, Unreachable
 from holdfast.storage.transaction import Transaction
 
 C = TypeVar("C")
 R = TypeVar("R")
 
+_CAUSES: Mapping[type[HoldfastError], str] = {
+    Unreachable: "the mount's database or service is down or cannot be reached; check that it runs, and its address",
+    Rejected: "the mount's database or service refused the call, or is not trusted; check the credentials and the CA",
+    NotAttempted: "this node could not call the mount's database or service; check its libraries and credentials",
+    Cancelled: "the mount's database or service did not respond in time; check its load",
+}
+"""These errors share one reason code. The texts are constant, because an engine's own message may quote a secret."""
+
 
 class EngineFailed(Exception):
-    """An engine's lease hook failed. The message is only the error's class or reason code, unless it is EXPLAINED."""
+    """An engine's lease hook failed. The message tells only the kind of error, unless that is EXPLAINED."""
 
 
 class LeaseHooks:
@@ -178,6 +186,9 @@ def _tenant_of(entry: LeaseEntry) -> Tenant:
 def _to_failure(error: Exception) -> EngineFailed:
     if isinstance(error, HoldfastError) and error.details == EXPLAINED:
         return EngineFailed(f"{error.reason}: {error.message}")
+    for kind, cause in _CAUSES.items():
+        if isinstance(error, kind):
+            return EngineFailed(f"{kind.reason}: {cause}")
     return EngineFailed(error.reason if isinstance(error, HoldfastError) else type(error).__name__)
 
 
