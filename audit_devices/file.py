@@ -30,9 +30,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from holdfast.audit_devices.common.destinations import STDOUT, UNRESTRICTED, Destinations
+from holdfast.audit_devices.common.discarding import DiscardingSink
 from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, is_audit_log
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter
+from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter, is_discard
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -56,7 +57,7 @@ _WAITING_MAX = 2048
 
 _OPTIONS: Mapping[str, Field] = {
     "file_path": Text(
-        'Absolute path of the log file, or "stdout". {node_id} in the path is replaced with the node\'s ID.',
+        'Absolute path of the log file, "stdout" or "discard". {node_id} in the path is replaced with the node\'s ID.',
         bytes_max=4096,
     ),
     "mode": Text('File permissions in octal. Defaults to "0600".'),
@@ -80,20 +81,21 @@ class FileDevice:
         _Settings(options, "node")
 
     def folder(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
-        """Return the directory that the device writes to, or None for standard output."""
+        """Return the directory that the device writes to, or None if it has no path."""
         settings = _Settings(options, node_id)
-        return None if settings.to_stdout else settings.path.parent
+        return settings.path.parent if settings.has_path else None
 
     def log_file(self, options: Mapping[str, str], *, node_id: str) -> Path | None:
         """Return the node's current log file, or None for standard output and for a pipe."""
         settings = _Settings(options, node_id)
-        return None if settings.to_stdout or _is_pipe(settings.path) else settings.path
+        return settings.path if settings.has_path and not _is_pipe(settings.path) else None
 
     def check_destination(self, options: Mapping[str, str], *, node_id: str) -> None:
         """Raise FailedPrecondition if this node would reject the destination. Blocks, and changes nothing."""
         settings = _Settings(options, node_id)
         if settings.to_stdout:
             self._destinations.check_stdout()
+        if not settings.has_path:
             return
         self._destinations.check_path(settings.path, "file_path")
         if not _is_pipe(settings.path):
@@ -109,6 +111,8 @@ class FileDevice:
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:
         settings = _Settings(options, node_id)
+        if settings.discards:
+            return DiscardingSink()
         if settings.to_stdout:
             sink_type: Callable[[_Settings, Chain, Destinations], _FileSink] = _StdoutSink
         else:
@@ -139,8 +143,10 @@ class _Settings:
         value = parse(options, _OPTIONS)
         path = value["file_path"]
         self.to_stdout = path in _STDOUT_NAMES
-        if (not path.startswith("/") and not self.to_stdout) or "\0" in path:
-            raise InvalidArgument('file_path must be an absolute path, or "stdout"', field="file_path")
+        self.discards = is_discard(path)
+        self.has_path = not (self.to_stdout or self.discards)
+        if (self.has_path and not path.startswith("/")) or "\0" in path:
+            raise InvalidArgument('file_path must be an absolute path, "stdout" or "discard"', field="file_path")
         self.node_path = self.path = Path(path.replace("{node_id}", node_id))  # a worker changes `path`
         try:
             self.mode = int(value["mode"] or "0600", 8)

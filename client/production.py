@@ -97,8 +97,13 @@ def _check_login(cluster: Cluster) -> Verdict:
     return Verdict("pass", "this is not a root token; other tokens were not checked")
 
 
+def _discards(device: Mapping[str, Any]) -> bool:
+    options = device.get("options") or {}
+    return device.get("type") == "file" and str(options.get("file_path") or options.get("path")).lower() == "discard"
+
+
 def _check_audit(cluster: Cluster) -> Verdict:
-    count = len(cluster.read("sys/audit"))
+    count = sum(not _discards(device) for device in cluster.read("sys/audit").values())
     if count == 0:
         return Verdict("fail", "no audit device, so no request is recorded", "see docs/operations/audit.md")
     if count == 1:

@@ -16,7 +16,7 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.devices import TEST_S, AuditDevices, enabled_devices
-from holdfast.core.audit.table import TABLE_PATH, Device
+from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError, Unimplemented
@@ -101,7 +101,7 @@ class Auditing:
         """Return whether this node has an audit device, or None if it cannot read the device table."""
         try:
             record = await Transaction(self._consensus, self._barrier()).get(TABLE_PATH)
-            return bool(enabled_devices(record, self.devices.declared))
+            return bool(select_recording(enabled_devices(record, self.devices.declared)))
         except HoldfastError as error:
             if is_local_damage(error):
                 raise

@@ -17,10 +17,12 @@ class DiscardingDevice:
 
     async def open(self, options: Mapping[str, str], chain: Chain, *, node_id: str) -> AuditSink:  # noqa: ARG002
         """Return a sink that stores nothing."""
-        return _DiscardingSink()
+        return DiscardingSink()
 
 
-class _DiscardingSink:
+class DiscardingSink:
+    """Stores nothing."""
+
     async def write(self, entry: bytes) -> None:
         pass
 

@@ -146,7 +146,9 @@ def audit_device(name: str, entry: Mapping[str, Any], report: AddFinding) -> tup
     """Return an audit device's name in Holdfast and its parameters. Both are empty if it is left out."""
     options, path = dict(entry.get("options") or {}), audit_path(entry["path"])
     if entry["type"] == "file" and str(options.get("file_path") or options.get("path")).lower() == "discard":
-        report(Severity.LEFT_OUT, "audit device", name, "it discards every entry, and Holdfast has no such device")
+        report(
+            Severity.LEFT_OUT, "audit device", name, "it discards every entry, so it would have no effect in Holdfast"
+        )
         return "", {}
     if path != entry["path"]:
         report(Severity.NOTE, "audit device", name, f"its path is now {path}, because a device's name has no slash")

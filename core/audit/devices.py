@@ -31,7 +31,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
-from holdfast.core.audit.table import TABLE_PATH, Device, decode
+from holdfast.core.audit.table import TABLE_PATH, Device, decode, select_recording
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
 from holdfast.core.drill import is_drill
 from holdfast.core.plugin.audit_device import (
@@ -266,7 +266,7 @@ class AuditDevices:
         key = await txn.parsed(KEY_PATH, _optional_chain_key) if self.declared or drill else None
         if record != self._record or key != self._key or bool(drill) != self._in_drill:
             has_data = key is not None or record is not None
-            devices = enabled_devices(record, self.declared) if has_data else {}
+            devices = select_recording(enabled_devices(record, self.declared)) if has_data else {}
             if drill and has_data:
                 devices = {DRILL_DEVICE_PATH: drill.device}
             mac = chain_mac(chain_key(await txn.get(KEY_PATH)) if has_data else b"")

@@ -185,6 +185,8 @@ class AuditEngine:
         unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await view.get("key"))))
         view.put(table.TABLE_NAME, table.encode(devices | {path: device}))
         ignored = [f"the device has no option {name}, so it is ignored" for name in device.ignored]
+        if device.discards:
+            return Response(warnings=("the device records nothing, and does not stand in for one that fails", *ignored))
         return Response(warnings=(*untested_warnings(unresponsive), *ignored))
 
     async def _disable(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -200,7 +202,7 @@ class AuditEngine:
         return Response(warnings=(f"{declared}, which stays enabled",) if path in self._devices.declared else ())
 
     async def _check_enabled(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        if not await self._enabled(view):
+        if not table.select_recording(await self._enabled(view)):
             raise FailedPrecondition(
                 "Vault audits every request, and this cluster has no audit device: enable one with `holdfast audit"
                 " enable`, then run the import again"
@@ -215,7 +217,9 @@ class AuditEngine:
 
 
 def check_feature_level(device: Device, level: FeatureLevel) -> None:
-    """Raise FailedPrecondition if a node of an earlier release would ignore an option of the device."""
+    """Raise FailedPrecondition if a node of an earlier release would ignore or reject an option of the device."""
+    if device.discards:
+        level.require(FeatureLevel.V0_7, "file_path=discard")
     if device.line_options != LineOptions():
         level.require(FeatureLevel.V0_4, "hmac_accessor=false or elide_list_responses=true")
 

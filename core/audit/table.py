@@ -8,7 +8,7 @@ import msgspec
 
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.hashing import AUDIT_PREFIX
-from holdfast.core.plugin.audit_device import AuditDeviceType
+from holdfast.core.plugin.audit_device import AuditDeviceType, is_discard
 from holdfast.core.plugin.fields import Boolean
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
@@ -62,6 +62,11 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
         )
 
     @property
+    def discards(self) -> bool:
+        """Whether the device records nothing."""
+        return self.type == "file" and is_discard(self.options.get("file_path", ""))
+
+    @property
     def ignored(self) -> list[str]:
         """The names of the given options that neither Vault nor the device's type knows."""
         return sorted((self.written or {}).keys() - {*self.options, *_SWITCHES, *_ONLY_VALUES, "path"})
@@ -70,6 +75,11 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
     def settings(self) -> dict[str, str]:
         """The type-specific options."""
         return {name: value for name, value in self.options.items() if name not in FIXED_OPTIONS}
+
+
+def select_recording(devices: Mapping[str, Device]) -> dict[str, Device]:
+    """Leave out the devices that discard. They would acknowledge entries that no other device has stored."""
+    return {path: device for path, device in devices.items() if not device.discards}
 
 
 def _read_switch(options: Mapping[str, str], name: str) -> bool | None:

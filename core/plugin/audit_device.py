@@ -168,6 +168,11 @@ class AuditDeviceType(Protocol):
         ...
 
 
+def is_discard(file_path: str) -> bool:
+    """Return whether the path of a `file` device is Vault's keyword for recording nothing."""
+    return file_path.lower() == "discard"
+
+
 class SingleWriter(Exception):
     """Raised when a worker process opens a destination that only the node's main process can write to."""
 

@@ -50,7 +50,7 @@ class Inheritance:
         return Profile(
             digests={key: digest for key, digest in self.digests.items() if CLUSTER_SETTINGS[key].across_clusters},
             has_stored_devices=bool(await self._read_stored()),
-            has_declared_devices=bool(self.devices.declared),
+            has_declared_devices=self._has_declared(),
         )
 
     async def compare(self, primary: Profile | None, mode: Mode) -> tuple[str, ...]:
@@ -62,7 +62,7 @@ class Inheritance:
             has_stored_devices = bool(await self._read_stored())
             remedy = "run `holdfast audit enable`, or declare one in node.yaml"
         warnings = []
-        if not (has_stored_devices or self.devices.declared):
+        if not (has_stored_devices or self._has_declared()):
             if primary is None:
                 warnings.append(f"this secondary has no audit device, and its primary's release sends none: {remedy}")
             elif primary.has_stored_devices or primary.has_declared_devices:
@@ -77,7 +77,11 @@ class Inheritance:
         return {path: device for path, device in stored.items() if not (device.local or path in self.devices.declared)}
 
     async def _read_stored(self) -> dict[str, Device]:
-        return table.decode(await Transaction(self.consensus, self.barrier()).get(table.TABLE_PATH))
+        record = await Transaction(self.consensus, self.barrier()).get(table.TABLE_PATH)
+        return table.select_recording(table.decode(record))
+
+    def _has_declared(self) -> bool:
+        return any(not declared.device.discards for declared in self.devices.declared.values())
 
     async def adopt_devices(self, offered: Mapping[str, Device]) -> tuple[str, ...]:
         """Test the primary's devices on every node, enable them, and return warnings. This cluster's own are kept.
