@@ -121,3 +121,8 @@ separates_certificate_versions = _from(FeatureLevel.V0_6)
 
 rotates_before_expiry = _from(FeatureLevel.V0_6)
 """Members schedule a transit key's rotation by the expiry of its latest version."""
+
+# False while a member may run 0.6.0. Remove these with feature level 5.
+
+remembers_token_expiry = _from(FeatureLevel.V0_7)
+"""Members read `until` of a current signing key as the expiry of its tokens, and not of the key."""

@@ -77,7 +77,7 @@ async def _store(area: Area, name: str, key: Key) -> None:
         for public in signing.to_jwks([key], now)["keys"]:
             await raw.write_json(f"oidc_tokens/public_keys/{public['kid']}", public)
         record["key_ring"] = [
-            {"key_id": pair.id, "expire_at": pair.until.isoformat() if pair.until else _NO_EXPIRY}
+            {"key_id": pair.id, "expire_at": pair.until.isoformat() if pair.until and pair in key.past else _NO_EXPIRY}
             for pair in (*signing.valid(key, now), key.present, key.next)
         ]
         record["signing_key"] = _to_private_jwk(key.present, key.algorithm)

@@ -17,8 +17,9 @@ from typing import TypeVar
 
 import msgspec
 
-from holdfast.core.identity.context import store_of
+from holdfast.core.identity.context import IDENTITY_NAME, store_of
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.attention import read_briefly
 from holdfast.storage.decoding import decode_record
 
 DAY_S = 86_400
@@ -41,8 +42,9 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
-    """A private key in PKCS #8 DER. id: its `kid`. until: when a retired key stops being published.
+    """A private key in PKCS #8 DER. id: its `kid`.
 
+    until: when a retired key stops being published. For the current key, the earliest such time (`retention.py`).
     algorithm: set for a retired key whose named key now has another algorithm.
     public: in DER, instead of `private`, for a retired key imported from Vault, which discards the private key.
     """
@@ -62,7 +64,7 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
 
     present: the key that signs.
     next: published in advance, so that verifiers know it before it signs.
-    past: retired keys, published for `verification_s` more seconds.
+    past: retired keys, published for at least `verification_s` more seconds.
     allowed: the client IDs that may use the key.
     """
 
@@ -153,6 +155,11 @@ class Store:
 
     def __init__(self, view: StorageView) -> None:
         self.view = store_of(view, "oidc")
+        self._namespace = view
+
+    async def read_briefly(self, path: str) -> bytes | None:
+        """Return an encoded record without making it a precondition."""
+        return await read_briefly(self._namespace, f"{IDENTITY_NAME}/oidc/{path}")
 
     async def get(self, path: str, kind: type[T]) -> T | None:
         """Return the record at a path, or None."""

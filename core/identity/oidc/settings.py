@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -13,7 +14,7 @@ import msgspec
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.common.hcl import plain
 from holdfast.core.identity import fields
-from holdfast.core.identity.oidc import claims, signing
+from holdfast.core.identity.oidc import claims, retention, signing
 from holdfast.core.identity.oidc.records import (
     ALLOW_ALL,
     DAY_S,
@@ -69,9 +70,14 @@ _KEY: Mapping[str, Field] = {
     "algorithm": _Algorithm("Signing algorithm.", choices=signing.ALGORITHMS),
     "rotation_period": Duration("Interval between key rotations. Defaults to 24 hours."),
     "verification_ttl": Duration(
-        "How long a public key stays published after it is rotated out. Defaults to 24 hours."
+        "The minimum time for which a public key stays published after it is rotated out. Defaults to 24 hours."
     ),
     "allowed_client_ids": Texts("Client IDs of the roles and clients that may use the key; * for all.", default=None),
+}
+_ROTATE: Mapping[str, Field] = {
+    "verification_ttl": Duration(
+        "Withdraw the public key after this time, even if its tokens have not expired. By default, it outlasts them."
+    )
 }
 _ROLE: Mapping[str, Field] = {
     "key": fields.Name("Name of the signing key.", refers_to=Reference("key", "oidc/key", built_in=("default",))),
@@ -122,7 +128,7 @@ _PROVIDER_FILTER: Mapping[str, Field] = {"allowed_client_id": Text("List only th
 
 def settings_paths() -> Sequence[PathSpec]:
     """Return the OIDC configuration paths."""
-    rotate = OperationSpec(_rotate, "Rotate a signing key.", {"verification_ttl": _KEY["verification_ttl"]})
+    rotate = OperationSpec(_rotate, "Rotate a signing key.", _ROTATE)
     return (
         PathSpec(
             "oidc/config",
@@ -200,6 +206,8 @@ def _crud_paths(
             )
         if folder == "client" and (client := await store.get(f"client/{name}", Client)) is not None:
             store.view.delete(f"client-id/{client.id}")
+        if folder in ("role", "client"):
+            await retention.remember_issued(store, folder, name, None, ctx.now)
         store.view.delete(f"{folder}/{name}")
         return Response()
 
@@ -292,18 +300,25 @@ async def default_key(ctx: HandlerContext, store: Store, name: str) -> Key:
     """Return a named key, creating the default key on first use. Raises InvalidArgument if it does not exist."""
     key = await store.key(name)
     if key is None and name == DEFAULT:
-        key = await _new_key(ctx, allowed=(EVERY,))
+        key = await _new_key(ctx, name)
         store.put(f"key/{name}", key)
     if key is None:
         raise InvalidArgument("no such signing key: see identity/oidc/key", field="key")
     return key
 
 
-_NEW_KEY: Mapping[str, Any] = {"algorithm": "RS256", "rotation_s": DAY_S, "verification_s": DAY_S, "allowed": ()}
+def _initial_settings(name: str) -> dict[str, Any]:
+    allowed = (EVERY,) if name == DEFAULT else ()
+    return {"algorithm": "RS256", "rotation_s": DAY_S, "verification_s": DAY_S, "allowed": allowed}
 
 
-async def _new_key(ctx: HandlerContext, **changes: Any) -> Key:
-    return await signing.create_key(ctx.generate, ctx.random_bytes, ctx.now, **{**_NEW_KEY, **changes})
+async def _new_key(ctx: HandlerContext, name: str, **changes: Any) -> Key:
+    return await signing.create_key(ctx.generate, ctx.random_bytes, ctx.now, **(_initial_settings(name) | changes))
+
+
+async def _published_until(ctx: HandlerContext, store: Store, name: str, key: Key) -> datetime:
+    ttls = await retention.find_longest_ttls(store)
+    return retention.published_until(key, ttls.get(name, 0), ctx.now)
 
 
 async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
@@ -313,13 +328,14 @@ async def _write_key(ctx: HandlerContext, store: Store, name: str) -> None:
         raise InvalidArgument("rotation_period must be at least one minute", field="rotation_period")
     before = await store.key(name)
     if before is None:
-        key = await _new_key(ctx, **changes)
+        key = await _new_key(ctx, name, **changes)
     else:
         algorithm = changes.pop("algorithm", before.algorithm)
         key = msgspec.structs.replace(before, **changes)
         if algorithm != before.algorithm:  # older nodes would publish the retired keys under the new algorithm
             (await store.view.feature_level()).require(FeatureLevel.V0_3, "changing the algorithm of a key")
-            key = await signing.change_algorithm(key, algorithm, ctx.generate, ctx.random_bytes, ctx.now)
+            until = await _published_until(ctx, store, name, key)
+            key = await signing.change_algorithm(key, algorithm, ctx.generate, ctx.random_bytes, ctx.now, until)
     store.put(f"key/{name}", key)
 
 
@@ -327,7 +343,7 @@ async def _show_key(ctx: HandlerContext, store: Store, name: str) -> dict[str, A
     key = await store.key(name)
     if key is None and name != DEFAULT:
         return None
-    settings = {**_NEW_KEY, "allowed": (EVERY,)} if key is None else msgspec.structs.asdict(key)
+    settings = _initial_settings(name) if key is None else msgspec.structs.asdict(key)
     return {
         "algorithm": settings["algorithm"],
         "rotation_period": settings["rotation_s"],
@@ -342,7 +358,11 @@ async def _rotate(ctx: HandlerContext, view: StorageView) -> Response:
     if key is None:
         raise NotFound("no such key: see identity/oidc/key")
     verification_s = ctx.data["verification_ttl"]
-    store.put(f"key/{name}", await signing.rotate(key, ctx.generate, ctx.random_bytes, ctx.now, verification_s))
+    if verification_s is None:
+        until = await _published_until(ctx, store, name, key)
+    else:
+        until = ctx.now + timedelta(seconds=verification_s)
+    store.put(f"key/{name}", await signing.rotate(key, ctx.generate, ctx.random_bytes, ctx.now, until))
     return Response()
 
 
@@ -366,6 +386,7 @@ async def _write_role(ctx: HandlerContext, store: Store, name: str) -> None:
     if not role.key:
         raise InvalidArgument("key is missing: specify the signing key for the role's tokens", field="key")
     await default_key(ctx, store, role.key)
+    await retention.remember_issued(store, "role", name, role, ctx.now)
     store.put(f"role/{name}", role)
 
 
@@ -438,6 +459,7 @@ async def write_client(ctx: HandlerContext, store: Store, name: str) -> None:
         if await store.assignment(assignment) is None:
             raise InvalidArgument("no such assignment: see identity/oidc/assignment", field="assignments")
     await default_key(ctx, store, client.key)
+    await retention.remember_issued(store, "client", name, client, ctx.now)
     store.put(f"client/{name}", client)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 import jwt
@@ -47,22 +47,21 @@ async def create_key(generate: Generate, random_bytes: Callable[[int], bytes], n
 
 
 async def rotate(
-    key: Key, generate: Generate, random_bytes: Callable[[int], bytes], now: datetime, verification_s: int | None = None
+    key: Key, generate: Generate, random_bytes: Callable[[int], bytes], now: datetime, until: datetime
 ) -> Key:
-    """Return the rotated key: the next key signs, and the previous one stays published for the verification TTL."""
-    published_s = key.verification_s if verification_s is None else verification_s
-    last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=published_s))
+    """Return the rotated key: the next key signs, and the previous one stays published until `until`."""
+    last = msgspec.structs.replace(key.present, until=until)
     following = SigningKey(id=new_id(random_bytes), private=await generate(new_private_key, key.algorithm))
     return msgspec.structs.replace(key, present=key.next, next=following, past=(*valid(key, now), last), rotated=now)
 
 
 async def change_algorithm(
-    key: Key, algorithm: str, generate: Generate, random_bytes: Callable[[int], bytes], now: datetime
+    key: Key, algorithm: str, generate: Generate, random_bytes: Callable[[int], bytes], now: datetime, until: datetime
 ) -> Key:
-    """Return the key with new key pairs for another algorithm. Tokens that were already signed stay verifiable."""
+    """Return the key with new key pairs for another algorithm. The current one stays published until `until`."""
     settings = {name: getattr(key, name) for name in ("rotation_s", "verification_s", "allowed")}
     changed = await create_key(generate, random_bytes, now, algorithm=algorithm, **settings)
-    last = msgspec.structs.replace(key.present, until=now + timedelta(seconds=key.verification_s))
+    last = msgspec.structs.replace(key.present, until=until)
     past = (msgspec.structs.replace(old, algorithm=old.algorithm or key.algorithm) for old in (*valid(key, now), last))
     return msgspec.structs.replace(changed, past=tuple(past))
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 from datetime import datetime, timedelta
 
-from holdfast.core.identity.oidc import signing
+from holdfast.core.identity.oidc import retention, signing
 from holdfast.core.identity.oidc.provider import CODE_S, codes_prefix
 from holdfast.core.identity.oidc.records import Code, Store, decode
 from holdfast.core.mounts.scope import Scope
@@ -28,10 +28,14 @@ async def tidy(
     shared: whether this cluster rotates the keys, which are replicated.
     """
     store = Store(txn.view(scope.shared()))
+    ttls = None
     for name in await all_names(store.view, "key") if shared else ():
         key = await store.key(name)
         if key is not None and now >= key.rotated + timedelta(seconds=key.rotation_s):
-            store.put(f"key/{name}", await signing.rotate(key, asyncio.to_thread, random_bytes, now))
+            if ttls is None:
+                ttls = await retention.find_longest_ttls(store)
+            until = retention.published_until(key, ttls.get(name, 0), now)
+            store.put(f"key/{name}", await signing.rotate(key, asyncio.to_thread, random_bytes, now, until))
     view, removed = txn.view(codes_prefix(scope)), 0
     for name in await view.list("", limit=10 * limit):
         record = await view.get(name)
