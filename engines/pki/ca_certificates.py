@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from cryptography import x509
 
+from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.engines.pki import keys
 
 _CACHED_MAX = 256
@@ -22,6 +23,8 @@ class CaCertificate:
     """
 
     subject: x509.Name
+    nonstandard_subject: bytes | None
+    """The original encoding of the subject, if `subject` is encoded differently."""
     not_after: int
     authority_id: x509.AuthorityKeyIdentifier
     has_name_constraints: bool
@@ -32,10 +35,12 @@ class CaCertificate:
 @functools.lru_cache(maxsize=_CACHED_MAX)
 def parse_ca(der: bytes) -> CaCertificate:
     """Parse a stored CA certificate."""
-    certificate = x509.load_der_x509_certificate(der)
+    certificate = parse_certificate(der)
     key_type, bits = keys.type_and_bits(certificate.public_key())
+    original = names_of(der).subject
     return CaCertificate(
         subject=certificate.subject,
+        nonstandard_subject=None if original == certificate.subject.public_bytes() else original,
         not_after=int(certificate.not_valid_after_utc.timestamp()),
         authority_id=_authority_id(certificate),
         has_name_constraints=any(extension.oid == x509.NameConstraints.oid for extension in certificate.extensions),

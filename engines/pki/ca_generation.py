@@ -7,11 +7,11 @@ from typing import Any
 
 import msgspec
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, Integer, Response, StorageView, Text, Texts
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import ca_subject, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
@@ -223,9 +223,9 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         view, ctx.fields.get("issuer") or data["issuer_ref"], "issuing-certificates"
     )
     request = forms.read_csr(data["csr"])
-    public = request.public_key()
+    public = request.fields.public_key()
     keys.check_public(public, "csr")
-    ca_cert = x509.load_der_x509_certificate(issuer.certificate)
+    ca_cert = parse_certificate(issuer.certificate)
     warnings = list(name_constraints.request_warnings(data))
     not_after, issuer_not_after = _ca_not_after(ctx, warnings), int(ca_cert.not_valid_after_utc.timestamp())
     if data["enforce_leaf_not_after_behavior"] or issuer.beyond == ALWAYS_ERR:
@@ -235,7 +235,8 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         warnings.append("the certificate's validity was shortened so that it expires with its issuer")
     if not_after == issuer_not_after:
         check_unexpired(issuer, ctx.now)
-    subject = ca_subject.from_request({**data, "common_name": data["common_name"] or names.csr_common_name(request)})
+    common_name = data["common_name"] or names.csr_common_name(request.fields)
+    subject = ca_subject.from_request({**data, "common_name": common_name})
     if not (subject.common_name or subject.organization or data["use_csr_values"]):
         raise InvalidArgument("common_name is missing: a CA needs a name", field="common_name")
     plan = CertificateTemplate(
@@ -283,10 +284,10 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
     issuer_id, issuer = await records.resolve_issuer(
         view, ctx.fields.get("issuer") or ctx.data["issuer_ref"], "issuing-certificates"
     )
-    given = forms.read_certificates(ctx.data["certificate"], "certificate")
+    given = forms.read_certificates_der(ctx.data["certificate"], "certificate")
     if len(given) != 1:
         raise InvalidArgument("certificate must contain exactly one certificate", field="certificate")
-    original = given[0]
+    original = parse_certificate(given[0])
     issuers.check_is_ca(original, "certificate")
     if original.issuer != original.subject:
         raise InvalidArgument(
@@ -295,7 +296,7 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
     keys.check_public(original.public_key(), "certificate")
     key_types = {
         keys.type_and_bits(certificate.public_key())[0]
-        for certificate in (original, x509.load_der_x509_certificate(issuer.certificate))
+        for certificate in (original, parse_certificate(issuer.certificate))
     }
     if ctx.data["require_matching_certificate_algorithms"] and len(key_types) > 1:
         raise InvalidArgument(
@@ -304,7 +305,7 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
         )
     signed = await ctx.compute(
         certificates.reissue,
-        original.public_bytes(Encoding.DER),
+        given[0],
         await urls_of(view, issuer_id, issuer),
         issuer.certificate,
         await records.load_private_key(view, issuer),
@@ -312,17 +313,16 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data={"certificate": forms.pem(signed), "issuing_ca": forms.pem(issuer.certificate)})
 
 
-def _with_csr_values(
-    plan: CertificateTemplate, csr: x509.CertificateSigningRequest, data: Mapping[str, Any]
-) -> CertificateTemplate:
+def _with_csr_values(plan: CertificateTemplate, request: forms.Csr, data: Mapping[str, Any]) -> CertificateTemplate:
     """Add the CSR's subject and extensions to a CA's template. The CSR can tighten constraints but not relax them."""
+    csr = request.fields
     basic = extension_of(csr, x509.BasicConstraints)
     lengths = [length for length in (plan.path_length, basic and basic.path_length) if length not in (None, -1)]
     constraints = _name_constraints(data, extension_of(csr, x509.NameConstraints))
     key_usage = (*CA_USAGES, *plan.key_usage, *certificates.usages(certificates.csr_key_usage(csr)))
     return msgspec.structs.replace(
         plan,
-        request=forms.csr_der(csr),
+        request=request.der,
         names=names.csr_sans(csr),
         path_length=min(lengths, default=-1),
         name_constraints=constraints,

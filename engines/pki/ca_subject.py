@@ -14,6 +14,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin.names import paced
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.records import Certificate
@@ -45,7 +46,7 @@ def from_request(data: Mapping[str, Any]) -> Subject:
 
 
 async def preserve(
-    view: StorageView, plan: CertificateTemplate, csr: x509.CertificateSigningRequest | None = None, *, order: str
+    view: StorageView, plan: CertificateTemplate, csr: encoding.Csr | None = None, *, order: str
 ) -> CertificateTemplate:
     """Return the template with the subject encoded as in the CA's earlier certificate or its CSR, if there is one.
 
@@ -65,15 +66,19 @@ async def preserve(
         for issuer_id in (await records.load_index(view)).issuers
     ]
     candidates = [der for der in issuers if plan.public in der] + (await _issued_for(view, plan.public) if csr else [])
-    earlier = {other.public_bytes(): der for der in candidates if is_same(other := _subject(der))}
-    if csr and is_same(csr.subject) and any((item.oid, item.value) == KEEP_SUBJECT for item in csr.attributes):
-        return msgspec.structs.replace(plan, request=encoding.csr_der(csr), reencode_request=False)
+    earlier = {names_of(der).subject: der for der in candidates if is_same(_subject(der))}
+    if (
+        csr
+        and is_same(csr.fields.subject)
+        and any((item.oid, item.value) == KEEP_SUBJECT for item in csr.fields.attributes)
+    ):
+        return msgspec.structs.replace(plan, request=csr.der, reencode_request=False)
     if name.public_bytes() in earlier:
         return plan
     if earlier:
         source = next(iter(earlier.values()))
         return msgspec.structs.replace(plan, subject=msgspec.structs.replace(plan.subject, source=source))
-    known = [*map(_subject, issuers), *([csr.subject] if csr else ())]
+    known = [*map(_subject, issuers), *([csr.fields.subject] if csr else ())]
     if not order and legacy_name in known and name not in known:
         return msgspec.structs.replace(plan, subject=legacy)
     return plan
@@ -90,4 +95,4 @@ async def _issued_for(view: StorageView, public: bytes) -> list[bytes]:
 
 
 def _subject(certificate: bytes) -> x509.Name:
-    return x509.load_der_x509_certificate(certificate).subject
+    return parse_certificate(certificate).subject

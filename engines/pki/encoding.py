@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import base64
 import re
+from typing import NamedTuple
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.exceptions import UnsupportedAlgorithm
 
+from holdfast.core.plugin.helpers.crypto import x509_reader
 from holdfast.proto.errors import InvalidArgument
 
 PEM_BYTES_MAX = 256 * 1024
@@ -71,51 +70,57 @@ def read_certificate(block: str, field: str) -> x509.Certificate:
         raise InvalidArgument(f"{field} contains a certificate that cannot be parsed", field=field) from None
 
 
-def read_csr(text: str) -> x509.CertificateSigningRequest:
+def read_certificates_der(text: str, field: str) -> list[bytes]:
+    """Return the DER of all certificates in a PEM bundle. Raise InvalidArgument if any is malformed."""
+    return [read_certificate_der(block, field) for label, block in blocks(text, field) if label == "CERTIFICATE"]
+
+
+def read_certificate_der(block: str, field: str) -> bytes:
+    """Return the DER of a PEM certificate. Raise InvalidArgument unless `x509_reader` can read it."""
+    try:
+        der = _decode_block(block)
+        x509_reader.parse_certificate(der)
+    except ValueError as error:
+        raise InvalidArgument(f"{field} contains a certificate that cannot be parsed: {error}", field=field) from None
+    return der
+
+
+def _decode_block(block: str) -> bytes:
+    """Return the content of a PEM block, without its headers. Raise ValueError if it is not base64."""
+    lines = block.split("-----")[2].splitlines()
+    try:
+        return base64.b64decode(
+            "".join(word for line in lines if ":" not in line for word in line.split()), validate=True
+        )
+    except ValueError:
+        raise ValueError("the PEM block is not valid base64") from None
+
+
+class Csr(NamedTuple):
+    """A verified CSR: its original bytes, and its fields."""
+
+    der: bytes
+    fields: x509.CertificateSigningRequest
+
+
+def read_csr(text: str) -> Csr:
     """Parse a PEM CSR and verify its signature. Raise InvalidArgument if either step fails."""
     if not text:
         raise InvalidArgument("csr is missing: the certificate signing request, in PEM.", field="csr")
     labels = ("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST")
     csr_blocks = [block for label, block in blocks(text, "csr") if label in labels]
     try:
-        (block,) = csr_blocks
-        request = x509.load_pem_x509_csr(block.encode())
-        valid, _ = _verify_csr(request), request.extensions  # force parsing, to reject a bad CSR here
-    except PARSE_ERRORS:
-        raise InvalidArgument("csr is not a valid certificate signing request", field="csr") from None
-    if not valid:
-        raise InvalidArgument("the signature of csr does not match its public key", field="csr")
-    return request
-
-
-def _verify_csr(request: x509.CertificateSigningRequest) -> bool:
-    """Return whether a CSR's signature is valid. Raise InvalidArgument if its hash is unsupported.
-
-    The library reports every SHA-1 signature as invalid. Like Vault, accept SHA-1: the signature only proves possession
-    of the key, and the certificate is signed with another hash.
-    """
-    if request.is_signature_valid:
-        return True
-    digest, key = request.signature_hash_algorithm, request.public_key()
-    if isinstance(digest, hashes.MD5):
+        if len(csr_blocks) != 1:
+            raise ValueError("send exactly one block that begins with -----BEGIN CERTIFICATE REQUEST-----")
+        der = _decode_block(csr_blocks[0])
+        fields = x509_reader.parse_csr(der)
+    except ValueError as error:
+        raise InvalidArgument(f"csr is not a valid certificate signing request: {error}", field="csr") from None
+    if fields.signature_algorithm_oid == x509.SignatureAlgorithmOID.RSA_WITH_MD5:
         raise InvalidArgument("csr is signed with MD5, which is insecure: create the CSR with SHA-256", field="csr")
-    if not isinstance(digest, hashes.SHA1):
-        return False
-    try:
-        if isinstance(key, rsa.RSAPublicKey):
-            key.verify(request.signature, request.tbs_certrequest_bytes, padding.PKCS1v15(), digest)
-        elif isinstance(key, ec.EllipticCurvePublicKey):
-            key.verify(request.signature, request.tbs_certrequest_bytes, ec.ECDSA(digest))
-        else:
-            return False
-    except InvalidSignature:
-        return False
-    return True
-
-
-def csr_der(request: x509.CertificateSigningRequest) -> bytes:
-    """Encode a CSR as DER."""
-    return request.public_bytes(Encoding.DER)
+    if not x509_reader.is_csr_signature_valid(fields, der):
+        raise InvalidArgument("the signature of csr does not match its public key", field="csr")
+    return Csr(der, fields)
 
 
 def to_base64(data: bytes) -> str:

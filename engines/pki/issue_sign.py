@@ -136,15 +136,15 @@ async def sign_csr(ctx: HandlerContext, view: StorageView) -> Response:
     """Sign a CSR, subject to the role's restrictions."""
     role, data = await _load_role(ctx, view), ctx.data
     await _check_issuer_first(ctx, view, role, "csr")
-    request = forms.read_csr(data["csr"])
+    request = forms.read_csr(data["csr"]).fields
     public = request.public_key()
     keys.check_public(public, "csr")
     check_key(role, *keys.type_and_bits(public))
     requested_sans, cn = names.parse_requested_sans(data), data["common_name"]
     if role.use_csr_common_name:
-        cn = names.csr_common_name(request) or cn
+        cn = names.csr_common_name(request, use_last=ctx.like_vault) or cn
     if role.serial_number_source != JSON_ONLY and not data["serial_number"]:
-        data = {**data, "serial_number": names.csr_serial_number(request)}
+        data = {**data, "serial_number": names.csr_serial_number(request, use_last=ctx.like_vault)}
     if role.use_csr_sans:
         in_csr = names.csr_sans(request)
         others = dict.fromkeys((*(requested_sans.others if ctx.like_vault else ()), *in_csr.others))
@@ -163,13 +163,13 @@ async def sign_verbatim(ctx: HandlerContext, view: StorageView) -> Response:
         role = await ROLES.load(ctx, view)
         overrides |= {name: getattr(role, name) for name in _VERBATIM_FROM_ROLE}
     await _check_issuer_first(ctx, view, msgspec.structs.replace(VERBATIM, **overrides), "csr")
-    request = forms.read_csr(ctx.data["csr"])
+    request_der, request = forms.read_csr(ctx.data["csr"])
     public = request.public_key()
     keys.check_public(public, "csr")
     overrides["key_usage"] = csr_key_usage(request) or ctx.data["key_usage"]
     plan = CertificateTemplate(
         public=keys.public_der(public),
-        request=forms.csr_der(request),
+        request=request_der,
         reencode_request=ctx.like_vault,
         extensions=copy_extensions(request, usages(csr_key_usage(request))),
     )

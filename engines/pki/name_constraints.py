@@ -10,6 +10,7 @@ from cryptography import x509
 
 from holdfast.core.plugin import Field, Texts
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of, is_allowed
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.name_validation import to_idna
 from holdfast.proto.errors import InvalidArgument
@@ -94,9 +95,9 @@ def check(certificate: bytes, chain: Sequence[bytes]) -> None:
     """
     if not any(parse_ca(der).has_name_constraints for der in chain):
         return
-    leaf = child = x509.load_der_x509_certificate(certificate)
+    leaf = child = parse_certificate(certificate)
     for der in chain:
-        ca = x509.load_der_x509_certificate(der)
+        ca = parse_certificate(der)
         if ca.subject != child.issuer:
             return
         constraints = extension_of(ca, x509.NameConstraints)

@@ -254,35 +254,31 @@ def _to_idna_with_case(name: str) -> str:
     return cased if cased.lower() == standard else standard
 
 
-def csr_common_name(request: x509.CertificateSigningRequest) -> str:
-    """Return a CSR's common name, or "" if it has none."""
-    return _csr_attribute(request, x509.NameOID.COMMON_NAME)
+def csr_common_name(request: x509.CertificateSigningRequest, *, use_last: bool = False) -> str:
+    """Return a CSR's common name, or "" if it has none. use_last: of several, take the last, as Vault does."""
+    return _csr_attribute(request, x509.NameOID.COMMON_NAME, use_last=use_last)
 
 
-def csr_serial_number(request: x509.CertificateSigningRequest) -> str:
+def csr_serial_number(request: x509.CertificateSigningRequest, *, use_last: bool = False) -> str:
     """Return the serialNumber attribute of a CSR's subject, or "" if it has none."""
-    return _csr_attribute(request, x509.NameOID.SERIAL_NUMBER)
+    return _csr_attribute(request, x509.NameOID.SERIAL_NUMBER, use_last=use_last)
 
 
-def _csr_attribute(request: x509.CertificateSigningRequest, oid: x509.ObjectIdentifier) -> str:
+def _csr_attribute(request: x509.CertificateSigningRequest, oid: x509.ObjectIdentifier, *, use_last: bool) -> str:
     attributes = request.subject.get_attributes_for_oid(oid)
-    return str(attributes[0].value) if attributes else ""
+    return str(attributes[-1 if use_last else 0].value) if attributes else ""
 
 
 def csr_sans(request: x509.CertificateSigningRequest) -> SubjectAltNames:
-    """Return a CSR's SANs. Raise InvalidArgument if any is malformed or of an unsupported type."""
+    """Return a CSR's SANs, except empty ones and types that no role allows. Raise InvalidArgument if malformed."""
     try:
         sans = request.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return SubjectAltNames()
-    except ValueError:
-        raise InvalidArgument("csr contains a name that cannot be parsed", field="csr") from None
-    if any(not isinstance(san, (*_SAN_TYPES, x509.OtherName)) for san in sans):
-        raise InvalidArgument("csr contains an unsupported type of subject alternative name", field="csr")
     others = [
         (san.type_id.dotted_string, decode_utf8_string(san.value)) for san in sans if isinstance(san, x509.OtherName)
     ]
-    by_kind = {kind: tuple(str(san) for san in sans.get_values_for_type(kind)) for kind in _SAN_TYPES}
+    by_kind = {kind: tuple(str(san) for san in sans.get_values_for_type(kind) if san) for kind in _SAN_TYPES}
     dns, emails, ips, uris = by_kind.values()
     return SubjectAltNames(dns=dns, emails=emails, ips=ips, uris=uris, others=tuple(others))
 

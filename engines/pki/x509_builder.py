@@ -21,9 +21,12 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import NameOID
 
+from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
+from holdfast.core.plugin.helpers.crypto.x509_reader import csr_subject, names_of, parse_certificate, parse_csr
 from holdfast.engines.pki import certificate_policies as policies
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.ca_certificates import CaCertificate, parse_ca
+from holdfast.engines.pki.original_names import encode_with_names
 from holdfast.engines.pki.records import Urls
 from holdfast.proto.errors import InvalidArgument
 
@@ -253,9 +256,33 @@ def sign(plan: CertificateTemplate, authority: SigningCa, key: Any = None) -> by
             digest(key, authority.signature_bits),
             rsa_padding=_padding(key, authority.signature_bits, pss=authority.pss),
         )
+        if not (plan.authority or plan.request):
+            _check_finished_names(parse_certificate(certificate.public_bytes(Encoding.DER)), plan)
     except (ValueError, TypeError, OverflowError) as error:
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}") from None
-    return certificate.public_bytes(Encoding.DER)
+    original = _original_subject(plan)
+    issuer = signer.nonstandard_subject if signer else original
+    return encode_with_names(certificate, key, issuer=issuer, subject=original)
+
+
+def _check_finished_names(certificate: x509.Certificate, plan: CertificateTemplate) -> None:
+    """Raise ValueError if a client would read a name in the certificate that the role has not checked."""
+    checked = {
+        NameOID.COMMON_NAME: (plan.subject.common_name,),
+        NameOID.SERIAL_NUMBER: (plan.subject.serial_number,),
+        USER_ID: plan.subject.user_ids,
+    }
+    if any(item.oid in checked and item.value not in checked[item.oid] for item in certificate.subject):
+        raise ValueError("the subject changed")
+    if not set(extension_of(certificate, x509.SubjectAlternativeName) or ()) <= set(_general_names(plan.names)):
+        raise ValueError("an alternative name changed")
+
+
+def _original_subject(plan: CertificateTemplate) -> bytes | None:
+    """Return the encoded subject of a CA that must keep it."""
+    if plan.subject.source:
+        return names_of(plan.subject.source).subject
+    return csr_subject(plan.request) if plan.authority and plan.request and not plan.reencode_request else None
 
 
 def reissue(certificate: bytes, urls: Urls, issuer: bytes, private: bytes) -> bytes:
@@ -264,7 +291,7 @@ def reissue(certificate: bytes, urls: Urls, issuer: bytes, private: bytes) -> by
     Raise InvalidArgument if a value cannot be encoded in X.509.
     """
     original, signer, key = (
-        x509.load_der_x509_certificate(certificate),
+        parse_certificate(certificate),
         parse_ca(issuer),
         keys.load_signing_key(private),
     )
@@ -279,7 +306,8 @@ def reissue(certificate: bytes, urls: Urls, issuer: bytes, private: bytes) -> by
         ).serial_number(original.serial_number)
         for extension, critical in ((signer.authority_id, False), *_url_extensions(urls)):
             builder = builder.add_extension(extension, critical)
-        return builder.sign(key, digest(key, 0)).public_bytes(Encoding.DER)
+        signed = builder.sign(key, digest(key, 0))
+        return encode_with_names(signed, key, issuer=signer.nonstandard_subject, subject=names_of(certificate).subject)
     except (ValueError, TypeError, OverflowError) as error:
         raise InvalidArgument(f"the certificate cannot be encoded: {_reason(error)}", field="certificate") from None
 
@@ -313,7 +341,7 @@ def sign_crl(template: CrlTemplate, issuer: bytes, private: bytes, algorithm: st
         crl = builder.sign(key, signature_hash, rsa_padding=rsa_padding)
     except (ValueError, OverflowError):
         raise InvalidArgument("the CRL cannot be encoded: a serial number, an OID or a time is not valid") from None
-    return crl.public_bytes(Encoding.DER)
+    return encode_with_names(crl, key, issuer=signer.nonstandard_subject)
 
 
 def _add_extensions(builder: Builder, extensions: Iterable[EncodedExtension]) -> Builder:
@@ -356,7 +384,7 @@ def build_csr(
         )
     except (ValueError, TypeError) as error:
         raise InvalidArgument(f"the CSR cannot be encoded: {_reason(error)}") from None
-    return csr.public_bytes(Encoding.DER)
+    return encode_with_names(csr, key, subject=names_of(subject.source).subject if subject.source else None)
 
 
 def digest(key: object, bits: int) -> Digest | None:
@@ -374,7 +402,7 @@ def signature_options(key: object, algorithm: str) -> tuple[Digest | None, paddi
 
 def algorithm_of(certificate: bytes) -> str:
     """Return the name in SIGNATURE_ALGORITHMS of the algorithm that signed a self-signed DER certificate."""
-    parsed = x509.load_der_x509_certificate(certificate)
+    parsed = parse_certificate(certificate)
     bits = parsed.signature_hash_algorithm.digest_size * 8 if parsed.signature_hash_algorithm else 0
     wanted = parse_ca(certificate).key_type, bits, isinstance(parsed.signature_algorithm_parameters, padding.PSS)
     return next(name for name, algorithm in SIGNATURE_ALGORITHMS.items() if algorithm == wanted)
@@ -390,7 +418,7 @@ def _padding(key: object, bits: int, *, pss: bool) -> padding.PSS | None:
 def name_of(subject: Subject) -> x509.Name:
     """Convert a subject to an X.509 name. Raise ValueError if an attribute is invalid."""
     if subject.source:
-        return x509.load_der_x509_certificate(subject.source).subject
+        return parse_certificate(subject.source).subject
     parts = []
     for attribute in SUBJECT_ORDERS[subject.order]:
         value = getattr(subject, attribute)
@@ -417,7 +445,7 @@ def subject_of(plan: CertificateTemplate) -> x509.Name:
     """Return the subject that a template's certificate gets. Raise ValueError if an attribute is invalid."""
     if plan.subject.source or not plan.request:
         return name_of(plan.subject)
-    name = x509.load_der_x509_csr(plan.request).subject
+    name = parse_csr(plan.request).subject
     if not plan.reencode_request:
         return name
     return x509.Name(

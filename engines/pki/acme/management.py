@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Any
 
 import msgspec
-from cryptography import x509
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import encoding, records
@@ -16,6 +16,7 @@ from holdfast.engines.pki.acme import store
 from holdfast.engines.pki.acme.directory import account_of
 from holdfast.engines.pki.acme.orders import ORDERS_MAX, order_status
 from holdfast.engines.pki.acme.store import Account, Order
+from holdfast.engines.pki.encoding import read_certificates_der
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 STATUS: Mapping[str, Field] = {
@@ -76,7 +77,9 @@ def _account_to_response(account_id: str, account: Account) -> dict[str, Any]:
 
 
 def _order_to_response(order: Order) -> dict[str, Any]:
-    issued = x509.load_pem_x509_certificate(order.certificate.encode()) if order.certificate else None
+    issued = (
+        parse_certificate(read_certificates_der(order.certificate, "certificate")[0]) if order.certificate else None
+    )
     return {
         "identifiers": [value for _, value in order.identifiers],
         "order_expiry": rfc3339_of(order.expires),

@@ -10,7 +10,6 @@ from typing import Any
 
 import msgspec
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Caller, FeatureLevel, StorageView
 from holdfast.core.plugin.times import rfc3339
@@ -238,10 +237,8 @@ def _normalize_identifier(value: str) -> tuple[str, str]:
 
 def _parse_csr(der: bytes) -> x509.CertificateSigningRequest:
     try:
-        request = x509.load_der_x509_csr(der)
-        pem = request.public_bytes(Encoding.PEM).decode()
-        return forms.read_csr(pem)
-    except (*forms.PARSE_ERRORS, InvalidArgument):
+        return forms.read_csr(forms.pem(der, "CERTIFICATE REQUEST")).fields
+    except InvalidArgument:
         raise Problem("badCSR", "csr is not a valid CSR that is signed by its own key") from None
 
 

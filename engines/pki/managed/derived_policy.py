@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 from cryptography import x509
 
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.fields import BITS_MAX, MONTHS_MAX
 from holdfast.engines.pki.managed.model import SELF, UNKNOWN, ManagedCertificate, Policy
@@ -75,10 +76,10 @@ def find_missing_names(managed: ManagedCertificate) -> dict[str, Any]:
     """
     if not managed.latest or managed.versions[managed.latest].content_type:
         return {}
-    certificate = x509.load_der_x509_certificate(managed.current.certificate)
+    certificate = parse_certificate(managed.current.certificate)
     if any(getattr(managed.policy, field) for field in _derive_names(certificate)):
         return {}
-    request = x509.load_der_x509_csr(managed.pending.request) if managed.pending else None
+    request = parse_csr(managed.pending.request) if managed.pending else None
     return find_imported_names(certificate, request, managed.policy.issuer)
 
 

@@ -6,7 +6,6 @@ import base64
 import binascii
 
 import msgspec
-from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding
 
@@ -14,6 +13,7 @@ from holdfast.core.plugin import FeatureLevel, HandlerContext, Response, Storage
 from holdfast.core.plugin.helpers import version_ids
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.engines.pki import encoding as forms
@@ -83,13 +83,13 @@ async def import_certificate(hsm: Hsm, ctx: HandlerContext, view: StorageView) -
     """Import a certificate and its private key as a new version."""
     name, before = ctx.fields["name"], await store.load_for_create(ctx, view)
     private, certificates = await _parse_bundle(ctx)
-    derived = derive_parameters(certificates[0])
+    derived = derive_parameters(parse_certificate(certificates[0]))
     parameters = {**ctx.data, **{field: ctx.data[field] or value for field, value in derived.items()}}
     parameters["key_bits"] = derived["key_bits"]
     policy = policy_of(parameters, before.policy if before else None)
     # Authorize even if the policy is unchanged, because a renewal may have the role sign the imported key.
     managed = store.with_policy(ctx, before, policy, await authorize(ctx, view, policy))
-    version = version_of(ctx, *_leaf_and_chain(certificates), ctx.data["tags"] or {})
+    version = version_of(ctx, certificates[0], tuple(certificates[1:]), ctx.data["tags"] or {})
     version = msgspec.structs.replace(version, enabled=ctx.data["enabled"] is not False)
     if managed.policy.hsm:
         return await hsm_keys.import_version(hsm, ctx, view, before, managed, version, private)
@@ -106,13 +106,13 @@ async def merge(ctx: HandlerContext, view: StorageView) -> Response:
     pending = before.pending
     if pending is None or pending.status != IN_PROGRESS:
         raise FailedPrecondition("no version is pending: request a certificate first")
-    certificates = forms.read_certificates(ctx.data["certificates"], "certificates")
-    public = keys.public_der(x509.load_der_x509_csr(pending.request).public_key())
-    leaf = next((cert for cert in certificates if keys.public_der(cert.public_key()) == public), None)
+    certificates = forms.read_certificates_der(ctx.data["certificates"], "certificates")
+    public = keys.public_der(parse_csr(pending.request).public_key())
+    leaf = next((cert for cert in certificates if _public_key_of(cert) == public), None)
     if leaf is None:
         raise InvalidArgument("none of the certificates matches the key of the pending version", field="certificates")
-    ordered = [leaf, *(cert for cert in certificates if cert is not leaf)]
-    version = version_of(ctx, *_leaf_and_chain(ordered), ctx.data["tags"] or pending.tags)
+    chain = tuple(cert for cert in certificates if cert is not leaf)
+    version = version_of(ctx, leaf, chain, ctx.data["tags"] or pending.tags)
     enabled = pending.enabled and ctx.data["enabled"] is not False
     version = msgspec.structs.replace(version, enabled=enabled, exportable=pending.exportable, hsm=pending.hsm)
     managed = before.with_version(version)
@@ -272,12 +272,11 @@ async def _latest_response(view: StorageView, name: str, managed: ManagedCertifi
     return Response(data=certificate_to_response(name, managed, await rules(view)))
 
 
-def _leaf_and_chain(certificates: list[x509.Certificate]) -> tuple[bytes, tuple[bytes, ...]]:
-    leaf, *chain = (cert.public_bytes(Encoding.DER) for cert in certificates)
-    return leaf, tuple(chain)
+def _public_key_of(certificate: bytes) -> bytes:
+    return keys.public_der(parse_certificate(certificate).public_key())
 
 
-async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certificate]]:
+async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[bytes]]:
     """Return the private key and the certificates in the request's bundle, leaf first.
 
     Raise InvalidArgument if the bundle is invalid.
@@ -299,8 +298,8 @@ async def _parse_bundle(ctx: HandlerContext) -> tuple[bytes, list[x509.Certifica
         raise InvalidArgument("bundle must contain exactly one private key", field="bundle")
     key = await ctx.compute(keys.read_pem, private[0], "bundle")
     public = keys.public_of(key)
-    certificates = forms.read_certificates(text, "bundle")
-    matching = [cert for cert in certificates if keys.public_der(cert.public_key()) == public]
+    certificates = forms.read_certificates_der(text, "bundle")
+    matching = [cert for cert in certificates if _public_key_of(cert) == public]
     if not matching:
         raise InvalidArgument("none of the certificates in the bundle matches its private key", field="bundle")
     return key, [matching[0], *(cert for cert in certificates if cert is not matching[0])]

@@ -23,6 +23,7 @@ from holdfast.core.plugin.helpers.crypto.hsm import (
     require_hsm,
 )
 from holdfast.core.plugin.helpers.crypto.jose import from_jws
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.side_effects import SideEffect, SideEffectContext
 from holdfast.engines.pki import keys, records
@@ -230,7 +231,7 @@ def kind_of(version: Version) -> str:
 
 
 def _certificate(version: Version) -> x509.Certificate:
-    return x509.load_der_x509_certificate(version.certificate)
+    return parse_certificate(version.certificate)
 
 
 def _kind(policy: Policy) -> str:
@@ -242,4 +243,4 @@ def _kind(policy: Policy) -> str:
 
 def _reused_key_id(managed: ManagedCertificate) -> bytes:
     """Return the id of the HSM key that the next version reuses, or b"" if it needs a new key."""
-    return managed.current.hsm if managed.policy.reuse_key and managed.latest else b""
+    return managed.current.hsm if managed.asks_for_current_key else b""

@@ -24,6 +24,7 @@ from holdfast.core.plugin.helpers.crypto.key_attributes import (
     Attributes,
     unix_s,
 )
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.soft_delete import Rules, rules
 from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.engines.pki import encoding as forms
@@ -72,7 +73,7 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     managed = await store.load(ctx, view)
     await authorize_key_use(ctx, managed.role)
     number, version = await store.load_version(view, managed, data["version"])
-    certificate = x509.load_der_x509_certificate(version.certificate)
+    certificate = parse_certificate(version.certificate)
     _attributes(version).check(operation, ctx.now)
     if operation not in _operations(certificate):
         raise FailedPrecondition(f"the certificate's key usage does not allow the operation {operation}")
@@ -96,7 +97,7 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
 def _key_to_response(
     name: str, managed: ManagedCertificate, number: int, version: Version, held: Rules
 ) -> dict[str, object]:
-    certificate = x509.load_der_x509_certificate(version.certificate)
+    certificate = parse_certificate(version.certificate)
     public = certificate.public_key()
     return {
         "name": name,

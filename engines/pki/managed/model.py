@@ -19,6 +19,8 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.engines.pki import keys
 from holdfast.engines.pki.records import Record
 
 SELF, UNKNOWN = "self", "unknown"
@@ -175,7 +177,15 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def reuses_key(self) -> bool:
         """Whether the next version has the current key. A key that can be exported cannot become non-exportable."""
-        return bool(self.latest) and self.policy.reuse_key and (self.policy.exportable or not self.current.exportable)
+        return self.asks_for_current_key and (self.policy.exportable or not self.current.exportable)
+
+    @property
+    def asks_for_current_key(self) -> bool:
+        """Whether the policy reuses keys, and the current key has the policy's type and size."""
+        if not (self.latest and self.policy.reuse_key):
+            return False
+        key_type, bits = keys.type_and_bits(parse_certificate(self.current.certificate).public_key())
+        return key_type == self.policy.key_type and bits == (self.policy.key_bits or keys.resolve_key_bits(key_type, 0))
 
     def with_version(self, version: Version) -> ManagedCertificate:
         """Return a copy with `version` added as the latest version."""

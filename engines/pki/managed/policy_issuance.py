@@ -9,11 +9,10 @@ from typing import Any
 
 import msgspec
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtensionOID
 
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
+from holdfast.core.plugin.helpers.crypto.x509_reader import is_issued_by, parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import issuance as signing
 from holdfast.engines.pki import issue_sign as issuing
@@ -117,31 +116,29 @@ async def sign_with_role(
     )
     if not managed.role:  # a trial that is neither stored nor returned
         trial = await _sign(signing_ctx, view, msgspec.structs.replace(role, no_store=True), plan)
-        if not _is_equivalent(x509.load_der_x509_certificate(managed.current.certificate), *trial[:2]):
+        if not _is_equivalent(managed.current.certificate, *trial[:2]):
             raise FailedPrecondition(
                 "no authorized role is recorded for this certificate, and its renewal would differ from the current"
                 " version: write the certificate's policy again with a token that may issue with the role"
             )
-    leaf, *chain = (cert.public_bytes(Encoding.DER) for cert in await _sign(signing_ctx, view, role, plan))
+    leaf, *chain = await _sign(signing_ctx, view, role, plan)
     return version_of(ctx, leaf, tuple(chain), tags)
 
 
-async def _sign(
-    ctx: HandlerContext, view: StorageView, role: Role, plan: CertificateTemplate
-) -> list[x509.Certificate]:
+async def _sign(ctx: HandlerContext, view: StorageView, role: Role, plan: CertificateTemplate) -> list[bytes]:
     """Return the new certificate, followed by its CA chain."""
     data = (
         await signing.sign_and_store(ctx, view, msgspec.structs.replace(role, generate_lease=False), plan)
     ).data or {}
-    return forms.read_certificates("\n".join((data["certificate"], *data["ca_chain"])), "certificate")
+    return forms.read_certificates_der("\n".join((data["certificate"], *data["ca_chain"])), "certificate")
 
 
-def _is_equivalent(current: x509.Certificate, renewed: x509.Certificate, ca: x509.Certificate) -> bool:
+def _is_equivalent(current_der: bytes, renewed_der: bytes, ca: bytes) -> bool:
     """Return whether a renewal has the same CA, names and usages as the current certificate, and no longer lifetime."""
-    try:
-        current.verify_directly_issued_by(ca)
-    except (ValueError, TypeError, InvalidSignature):
+    if not is_issued_by(current_der, ca):
         return False
+    current = parse_certificate(current_der)
+    renewed = parse_certificate(renewed_der)
     before, after = (cert.not_valid_after_utc - cert.not_valid_before_utc for cert in (current, renewed))
     return after <= before + _MONTH_VARIATION and _grants(current) == _grants(renewed)
 
@@ -213,7 +210,7 @@ def build_policy_csr(policy: Policy, private: bytes, key: Any = None) -> bytes:
 
 def version_of(ctx: HandlerContext, certificate: bytes, chain: tuple[bytes, ...], tags: dict[str, str]) -> Version:
     """Build a version record for an existing certificate."""
-    parsed = x509.load_der_x509_certificate(certificate)
+    parsed = parse_certificate(certificate)
     return Version(
         created=ctx.now,
         certificate=certificate,

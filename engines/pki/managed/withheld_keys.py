@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import msgspec
-from cryptography import x509
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.model import ManagedCertificate, Pending, Version
 
@@ -64,7 +64,7 @@ def merge(record: bytes, other: bytes) -> bytes:
 
 def _digest(version: Version | Pending) -> bytes:
     if isinstance(version, Pending):
-        public = x509.load_der_x509_csr(version.request).public_key()
+        public = parse_csr(version.request).public_key()
     else:
-        public = x509.load_der_x509_certificate(version.certificate).public_key()
+        public = parse_certificate(version.certificate).public_key()
     return hashlib.sha256(keys.public_der(public)).digest()
