@@ -41,6 +41,10 @@ class Runtime:
     """Terminates the process soon, because its state cannot be trusted."""
     on_inconsistent: Report = _ignore
     """Reports a stored record that cannot be used. The process continues."""
+    may_purge: Callable[[], bool] = field(default=lambda: True)
+    """Returns whether the time is certain enough to destroy data on a schedule. Ask after reading the time."""
+    explain_purge_hold: Callable[[], str] = str
+    """Returns why purges are held and what to do, or "" if there is nothing to report."""
 
     def now(self) -> datetime:
         """Return the wall clock time in UTC."""

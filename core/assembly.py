@@ -130,7 +130,7 @@ def build_router(
     """Return the router with all system mounts. Some of them describe the routes, so they use the router itself."""
     engines, transaction = plugins.engines, intake.committer.transaction
     search = plugins.audit_search or ClusterSearch(NodeSearch(intake.node_id, {}, transaction))
-    checks = MountChecks(engines, plugins.methods)
+    checks = MountChecks(engines, plugins.methods, intake.runtime.explain_purge_hold)
 
     def mounts(router: Router) -> list[SystemMount]:
         async def find_rule_problem(scope: Scope, path: str) -> str:

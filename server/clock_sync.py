@@ -1,4 +1,4 @@
-"""Keeps a follower's `ClusterClock` set to the leader's, and reports how far the nodes' own clocks are from it."""
+"""Exchanges clock readings between the leader and its followers, and acts on a clock that is wrong."""
 
 from __future__ import annotations
 
@@ -15,7 +15,10 @@ from holdfast.cluster.beat import until_beat_s
 from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.core.plugin.times import go_duration
 from holdfast.proto.errors import HoldfastError, NotLeader, Unavailable, Unimplemented
+from holdfast.server.clock_agreement import AGREEMENT_S, Agreement, ClockAgreement
+from holdfast.server.purge_hold import Hold, PurgeHold
 from holdfast.storage.decoding import decode_message
 
 CALL = "member.clock"
@@ -25,8 +28,13 @@ EVERY_S, RETRY_S, TIMEOUT_S = 1.0, 0.1, 1.0
 OLD_LEADER_EVERY_S = 30.0
 """The pause between attempts at a leader that lacks the call. A change of leader ends it."""
 
-REPORT_VALID_S = 10.0
-"""How long the leader shows a follower's latest skew."""
+DISAGREEMENTS_MIN = 3
+"""After this many readings, a clock counts as wrong. If all clocks are set at once, the cluster follows sooner."""
+
+NO_AGREEMENT = (
+    f"no majority of the voters' clocks agree within {AGREEMENT_S:g} seconds: start the stopped voters, and correct the"
+    " clocks that `holdfast operator raft autopilot state` shows as skewed"
+)
 
 SKEW_S_WARN = 1.0
 
@@ -36,18 +44,36 @@ _log = structlog.stdlib.get_logger(__name__)
 class _Query(msgspec.Struct, frozen=True):
     skew_s: float | None = None
     """The follower's skew against this leader; None if it has not measured it yet."""
+    offset_s: float | None = None
+    """The follower's wall clock minus the leader's monotonic clock. Unlike a time, it stays true if it is delayed."""
+    has_offsets: bool = False
+    """False for releases up to 0.6.0, whose clock the leader derives from `skew_s`."""
+
+
+class _Leader(msgspec.Struct, frozen=True, kw_only=True):
+    monotonic_s: float
+    has_time: bool
+    """Otherwise the reading is only the leader's unconfirmed wall clock."""
+    agreement: Agreement
+    hold: Hold | None
+    is_unsealed: bool
 
 
 class _Reading(msgspec.Struct, frozen=True):
     time_s: float
     ttls_s: tuple[int, int] | None = None
     """The leader's `default_lease_ttl` and `max_lease_ttl`. Releases up to 0.5.0 omit them."""
+    leader: _Leader | None = None
+    """Releases up to 0.6.0 omit it."""
 
 
 class ClockSync(Collector):
-    """Reads the leader's clock on a follower, and serves those readings on the leader."""
+    """Reads the cluster's time on a follower. On the leader, sets it from the followers' reports and serves it."""
 
-    def __init__(self, clock: ClusterClock, node_id: str, consensus: Consensus, calls: PeerCalls) -> None:
+    def __init__(
+        self, clock: ClusterClock, node_id: str, consensus: Consensus, calls: PeerCalls, hold: PurgeHold
+    ) -> None:
+        self._hold = hold
         self._clock = clock
         self._monotonic = clock.runtime.monotonic
         self._node_id = node_id
@@ -59,8 +85,18 @@ class ClockSync(Collector):
         """The leader under which reads need not wait."""
         self._progress = asyncio.Event()
         self._leader_changed = asyncio.Event()
-        self._reports: dict[str, tuple[float, float]] = {}
-        """On the leader: each follower's latest skew, and when it arrived."""
+        self._leader_id = ""
+        self._votes = ClockAgreement(clock, node_id)
+        self._served_offsets_s: dict[str, float] = {}
+        """On the leader: the time that each follower received last, to which its skew refers."""
+        self._leader_monotonic_s: float | None = None
+        """On a follower: the leader's monotonic clock minus its own."""
+        self.agreement = Agreement.PENDING
+        self._has_old_leader = False
+        """Whether the leader's release neither compares the clocks nor holds purges."""
+        self._disagreements = 0
+        self._is_unsealed = False
+        self._is_leader_unsealed = False
         self._warned = False
         self._own_ttls_s: tuple[int, int] | None = None
         self._set_ttls: Callable[[tuple[int, int]], None] = lambda _ttls_s: None
@@ -97,18 +133,54 @@ class ClockSync(Collector):
 
     def _is_set(self) -> bool:
         leader_id = self._consensus.leader_id()
-        return leader_id in (self._checked_leader, self._node_id) if leader_id else bool(self._checked_leader)
+        return self.has_time() if leader_id in ("", self._node_id) else leader_id == self._checked_leader
+
+    def has_time(self) -> bool:
+        """Return whether this process has learned the cluster's time. Until then, it must not act as the leader."""
+        return bool(self._checked_leader)
+
+    def may_purge(self) -> bool:
+        """Implement `Runtime.may_purge`."""
+        return self.agreement is Agreement.MAJORITY and self._hold.check() is None
+
+    def explain_hold(self) -> str:
+        """Implement `Runtime.explain_purge_hold`. The brief wait for reports after an election needs no operator."""
+        if self.agreement is Agreement.NONE:
+            return NO_AGREEMENT
+        if not self.has_time() or self._has_old_leader or (hold := self._hold.check()) is None:
+            return ""
+        return (
+            f"{hold.cause}: check the clocks, then run `holdfast operator purge-hold end` or wait"
+            f" {go_duration(round(hold.remaining_s))}"
+        )
+
+    async def save_hold(self) -> float:
+        """Keep the hold's file current. This is a loop of its own, so that a stalled disk delays no reading."""
+        if self.has_time():
+            await self._hold.save()
+        return EVERY_S
+
+    def set_unsealed(self, *, eligible: bool) -> None:
+        """Receive the seal's `Consensus.set_eligible`, and pass it on unless this node's clock is wrong."""
+        self._is_unsealed = eligible
+        self._update_eligibility()
+
+    def _update_eligibility(self) -> None:
+        # A sealed leader hands over only to an eligible node, and this one may be the only one that can serve.
+        is_needed = self._leader_id != self._node_id and not self._is_leader_unsealed
+        is_wrong = self._disagreements >= DISAGREEMENTS_MIN
+        self._consensus.set_eligible(eligible=self._is_unsealed and (is_needed or not is_wrong))
 
     def skew_ms(self, node_id: str) -> int | None:
-        """Return how far a node's clock is ahead of the leader's, or None if that is unknown here.
+        """Return how far a node's clock is ahead of the cluster's time, or None if that is unknown here.
 
         Every node knows its own skew, and the leader also its followers'.
         """
         if node_id == self._node_id:
             skew_s = self._own_skew_s()
             return None if skew_s is None else round(skew_s * 1000)
-        report = self._reports.get(node_id)
-        return None if report is None or self._monotonic() - report[1] > REPORT_VALID_S else round(report[0] * 1000)
+        offset_s = self._votes.find_offset_s(node_id)
+        return None if offset_s is None else round((self._monotonic() + offset_s - self._clock.now_s()) * 1000)
 
     def _own_skew_s(self) -> float | None:
         leader_id = self._consensus.leader_id()
@@ -117,39 +189,85 @@ class ClockSync(Collector):
     def collect(self) -> Iterator[Metric]:
         """Yield the gauge of this node's skew. It has no sample while the skew is unknown."""
         gauge = GaugeMetricFamily(
-            "holdfast_clock_skew_seconds", "How far this node's clock is ahead of the leader's; negative if behind."
+            "holdfast_clock_skew_seconds", "How far this node's clock is ahead of the cluster's; negative if behind."
         )
         if (skew_s := self._own_skew_s()) is not None:
             gauge.add_metric([], skew_s)
         yield gauge
 
     async def step(self) -> float:
-        """On a follower, read the leader's clock. Return the pause before the next step."""
+        """Set the cluster's time on the leader, or read it on a follower. Return the pause before the next step."""
+        pause_s = EVERY_S
         leader_id = self._consensus.leader_id()
-        if leader_id in ("", self._node_id):
-            return EVERY_S
-        query, sent_s = msgspec.msgpack.encode(_Query(self._own_skew_s())), self._monotonic()
+        if leader_id == self._node_id:
+            self._decide()
+            self._judge_own_clock(leader_id)
+        elif leader_id:
+            pause_s = await self._read(leader_id)
+        self._update_eligibility()
+        return pause_s
+
+    def _decide(self) -> None:
+        voters = [peer.member.node_id for peer in self._consensus.status().peers if peer.member.voter]
+        agreement = self._votes.decide(voters)
+        if agreement is Agreement.NONE and self.agreement is not agreement:
+            _log.warning("purges_held", cause=NO_AGREEMENT)
+        self.agreement = agreement
+        if agreement is not Agreement.PENDING or self.has_time():
+            self._measured = self._node_id
+            self._mark_checked(self._node_id)
+            self._hold.check()
+
+    async def _read(self, leader_id: str) -> float:
+        offset_s = None if self._leader_monotonic_s is None else self._clock.own_offset_s - self._leader_monotonic_s
+        self._leader_monotonic_s = None  # after a failure, the leader may have rebooted
+        query = msgspec.msgpack.encode(_Query(self._own_skew_s(), offset_s, has_offsets=True))
+        sent_s = self._monotonic()
         try:
             reply = await self._calls.call(leader_id, CALL, query, timeout_s=TIMEOUT_S)
             reading = decode_message(reply, _Reading, "the leader's time")
         except Unimplemented:
             self._clock.set_offset(None)
             self._adopt_ttls(None)
+            self._adopt_state(None)
             self._measured = ""
             self._mark_checked(leader_id)
             return OLD_LEADER_EVERY_S
         except HoldfastError:  # also a Fatal, which is the leader's
-            if self._measured:
-                self._mark_checked(leader_id)
-            return RETRY_S if self._measured != leader_id else EVERY_S
-        if self._consensus.leader_id() == leader_id:
-            self._clock.observe(reading.time_s, sent_s=sent_s, received_s=self._monotonic())
-            self._adopt_ttls(reading.ttls_s)
-            self.round_trip_ms = round((self._monotonic() - sent_s) * 1000)
-            self._measured = leader_id
+            return self._keep_time(leader_id)
+        received_s = self._monotonic()
+        if self._consensus.leader_id() != leader_id:
+            return EVERY_S
+        self._adopt_ttls(reading.ttls_s)
+        if reading.leader is not None:
+            if received_s - sent_s < AGREEMENT_S:  # otherwise this process was paused
+                self._leader_monotonic_s = reading.leader.monotonic_s - (sent_s + received_s) / 2
+            if not reading.leader.has_time:
+                self._keep_time(leader_id)
+                return RETRY_S
+        self._clock.observe(reading.time_s, sent_s=sent_s, received_s=received_s)
+        self._adopt_state(reading.leader)
+        self.round_trip_ms = round((received_s - sent_s) * 1000)
+        self._measured = leader_id
+        self._mark_checked(leader_id)
+        self._judge_own_clock(leader_id)
+        return RETRY_S if offset_s is None and reading.leader is not None else EVERY_S
+
+    def _keep_time(self, leader_id: str) -> float:
+        """Continue with the previous time, if there is one. Return the pause before the next reading."""
+        if self._measured:
             self._mark_checked(leader_id)
-            self._log_skew(leader_id)
-        return EVERY_S
+        if self._measured == leader_id:
+            return EVERY_S
+        self._is_leader_unsealed = False
+        return RETRY_S
+
+    def _adopt_state(self, leader: _Leader | None) -> None:
+        self._has_old_leader = leader is None
+        self._is_leader_unsealed = leader is not None and leader.is_unsealed
+        self.agreement = Agreement.PENDING if leader is None else leader.agreement
+        if leader is not None:
+            self._hold.adopt(leader.hold)
 
     async def rest(self, seconds: float) -> None:
         """Pause between steps, until the leader changes at the latest."""
@@ -165,15 +283,27 @@ class ClockSync(Collector):
 
     def _role_changed(self) -> None:
         self._leader_changed.set()
-        self._reports.clear()
+        leader_id = self._consensus.leader_id()
+        if leader_id == self._leader_id:
+            return
+        self._leader_id = leader_id
+        self._votes = ClockAgreement(self._clock, self._node_id)
+        self._served_offsets_s.clear()
+        self._leader_monotonic_s = None
+        self.agreement = Agreement.PENDING
         if self._consensus.leads():
-            self._clock.set_offset(None)
             self._adopt_ttls(None)
-            self._measured, self.round_trip_ms = self._node_id, 0
-            self._mark_checked(self._node_id)
+            self.round_trip_ms = 0
+            self._has_old_leader = False
+            self._is_leader_unsealed = True  # assumed of its successor, until the first reading
+            self._decide()
 
-    def _log_skew(self, leader_id: str) -> None:
+    def _judge_own_clock(self, leader_id: str) -> None:
         skew_s = self._clock.skew_s
+        if abs(skew_s) <= AGREEMENT_S:
+            self._disagreements = 0
+        elif self.agreement is Agreement.MAJORITY:
+            self._disagreements += 1
         if not self._warned and abs(skew_s) > SKEW_S_WARN:
             self._warned = True
             _log.warning("clock_skewed", ahead_s=round(skew_s, 3), leader_id=leader_id)
@@ -184,6 +314,20 @@ class ClockSync(Collector):
     async def _serve(self, caller: str, payload: bytes) -> bytes:
         if not self._consensus.leads():
             raise NotLeader("this node is not the leader")
-        if (skew_s := decode_message(payload, _Query, "a request for the time").skew_s) is not None:
-            self._reports[caller] = skew_s, self._monotonic()
-        return msgspec.msgpack.encode(_Reading(self._clock.now_s(), self._own_ttls_s))
+        query = decode_message(payload, _Query, "a request for the time")
+        if query.offset_s is not None:
+            self._votes.report(caller, query.offset_s)
+        elif not query.has_offsets and query.skew_s is not None and caller in self._served_offsets_s:
+            self._votes.report(caller, self._served_offsets_s[caller] + query.skew_s)
+        if self.agreement is not Agreement.MAJORITY:
+            self._decide()
+        time_s = self._clock.now_s()
+        leader = _Leader(
+            monotonic_s=self._monotonic(),
+            has_time=self.has_time(),
+            agreement=self.agreement,
+            hold=self._hold.check() if self.has_time() else None,
+            is_unsealed=self._is_unsealed,
+        )
+        self._served_offsets_s[caller] = time_s - leader.monotonic_s
+        return msgspec.msgpack.encode(_Reading(time_s, self._own_ttls_s, leader))

@@ -122,6 +122,7 @@ from holdfast.server.peer_certificates import PeerCertificate
 from holdfast.server.process import identity
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.process.setup import DataFolder
+from holdfast.server.purge_hold import PurgeHold
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
@@ -153,6 +154,7 @@ from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
 from holdfast.server.sys.metrics import MetricsRenderer, ObservingPaths, PublicMetrics
 from holdfast.server.sys.providers import SealProviderPaths
+from holdfast.server.sys.purge_hold import purge_hold_mount
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.safety_copies import safety_copy_mounts
 from holdfast.server.sys.seal import SealPaths
@@ -195,7 +197,11 @@ class Node:
         )
         """Has this machine's wall clock, for what is compared with TLS certificates, files and other machines."""
         self._clock = ClusterClock(self._local_runtime)
-        self._runtime = self._clock.runtime
+        self._runtime: Runtime = replace(
+            self._clock.runtime,
+            may_purge=lambda: self._clock_sync.may_purge(),  # built later
+            explain_purge_hold=lambda: self._clock_sync.explain_hold(),
+        )
         self._config = config
         self._config_file = config_file
         self._own_paths = own_paths(config, config_file)
@@ -289,11 +295,10 @@ class Node:
         )
         self._metrics.limits.add(*observe_raft_queues(self._raft, config.raft.limits))
         self._metrics.limits.add(observe_peer_calls(self._network))
-        self._clock_sync = ClockSync(self._clock, config.node_id, self._raft, self._network)
+        self._purge_hold = PurgeHold(self._data_dir, runtime)
+        self._clock_sync = ClockSync(self._clock, config.node_id, self._raft, self._network, self._purge_hold)
         self._metrics.add_collector(self._clock_sync)
-        self._proposing = proposing = InstrumentedConsensus(
-            self._raft, self._metrics, runtime, self._clock_sync.wait_until_set
-        )
+        self._proposing = proposing = InstrumentedConsensus(self._raft, self._metrics, runtime, self._clock_sync)
         self._consensus: Consensus = proposing
         self._seal = SealManager(self._consensus, runtime=runtime, cluster_name=config.cluster_name)
         self._initialization_gate = InitializationGate(self._raft, self._seal)
@@ -468,6 +473,7 @@ class Node:
         self._loops = [
             loop("standstill", self._suspension.step),
             loop("clock", self._clock_sync.step, rest=self._clock_sync.rest),
+            loop("purge hold", self._clock_sync.save_hold),
             loop("disk", self._disk.step),
             loop("metrics interval", self._metrics_renderer.summaries.step),
             loop("certificates", self._certificates.step),
@@ -763,6 +769,7 @@ class Node:
             ).mounts(),
             AzureVaultEngine(self._config.azure).mount(),
             capacity_mount(self._config.node_id, self._read_limits),
+            purge_hold_mount(self._purge_hold, self._clock_sync, self._auditing.event),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *InconsistencyPaths(

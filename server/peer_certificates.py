@@ -32,8 +32,8 @@ VALID_DAYS = 90
 RENEW_AFTER = timedelta(days=30)
 """The age at which a node renews its certificate."""
 
-CHECK_INTERVAL_S = 600.0
-"""The time between checks whether the certificate is due for renewal."""
+CHECK_INTERVAL_S = 2.0
+"""The time between checks for renewal. After its clock is corrected, a node cannot connect until the next one."""
 
 _CA_VALIDITY = (datetime(2020, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC))  # RFC 5280: no expiry
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551

@@ -33,6 +33,7 @@ SUDO_PATHS: dict[str, str] = {
     "sys/destinations": "read",
     "sys/diagnostics": "read",
     "sys/drill/end": "write",
+    "sys/purge-hold/end": "write",
     "sys/feature-level": "read write",
     "sys/generate-root-token/attempt": "read write delete",
     "sys/generate-root-token/update": "write",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
@@ -24,6 +24,7 @@ from holdfast.proto.errors import Fatal, Unavailable
 from holdfast.storage.transaction import Transaction
 
 _WHOLE_MOUNT = Subject(Kind.MOUNT, "", (Operation.LIST, ""))
+_PURGES = Subject(Kind.TASK, "sys/purge-hold", (Operation.READ, "sys/attention"))
 
 _IN_INDEX = "/"
 """Begins a position in an index, whose order differs from that of its folder."""
@@ -95,7 +96,10 @@ class Scan:
 class MountChecks:
     """The checks that the plugins declare."""
 
-    def __init__(self, engines: Mapping[str, Engine], methods: Mapping[str, Engine]) -> None:
+    def __init__(
+        self, engines: Mapping[str, Engine], methods: Mapping[str, Engine], explain_purge_hold: Callable[[], str]
+    ) -> None:
+        self._explain_purge_hold = explain_purge_hold
         self.declarations = Declarations(engines, methods)
         self._checks = {
             (kind, name): hooks.attention
@@ -104,13 +108,15 @@ class MountChecks:
         }
 
     def cluster_scans(self, txn: Transaction, now: datetime) -> Sequence[Scan]:
-        """Return the scans of all namespaces: overdue revocations, what a restore has left, and skipped work."""
+        """Return the scans of all namespaces: overdue revocations, what a restore has left, skipped and held work."""
         checks = [
             (store.LEASES_PREFIX, RecordCheck(index, partial(_inspect_lease, txn, index)))
             for index in ("irrevocable/", "revoke/")
         ]
         checks += [(RESTORE_PREFIX, check) for check in attention_checks(self.declarations, txn)]
         checks.append((skipped_work.PREFIX, skipped_work.CHECK))
+        if reason := self._explain_purge_hold():
+            checks.append((skipped_work.PREFIX, RecordCheck("", partial(_report_hold, reason))))
         return [Scan(check, AttentionContext(now), prefix, "", number) for number, (prefix, check) in enumerate(checks)]
 
     def scans(self, system: AttentionContext, scope: Scope, path: str, mount: table.Mount) -> Sequence[Scan]:
@@ -137,3 +143,7 @@ async def _inspect_lease(
     subject = await lease_subject(txn, lease)
     due = lease.expires if lease.expires <= context.now else None  # the time of an early revocation is not stored
     yield Item(subject, Reason.NOT_REVOKED, due, lease.problem)
+
+
+async def _report_hold(reason: str, _context: AttentionContext, _view: StorageView, _name: str) -> AsyncIterator[Item]:
+    yield Item(_PURGES, Reason.HELD, detail=f"purges, tidying and the pruning of backups wait, because {reason}")

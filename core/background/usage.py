@@ -100,7 +100,7 @@ class UsageSurvey:
         read_fallbacks: ReadFallbacks = read_own_fallbacks,
     ) -> None:
         self._read_fallbacks = read_fallbacks
-        self._checks = MountChecks(engines, methods or {})
+        self._checks = MountChecks(engines, methods or {}, runtime.explain_purge_hold)
         self._default_ttl_s = default_ttl_s or longest_ttl_s
         self._longest_ttl_s = longest_ttl_s
         self._consensus = consensus

@@ -201,7 +201,7 @@ class Dispatcher:
         if consensus.leader_id() != self.intake.node_id:
             return False
         status = consensus.status()
-        if status.role is Role.LEADER and not status.ready:
+        if status.role is Role.LEADER and not consensus.leader_term():
             await consensus.read_barrier(timeout_s=call.deadline.remaining_s())
         return status.role is Role.LEADER
 

@@ -59,6 +59,7 @@ class Reason(enum.StrEnum):
     NEAR_LIMIT = enum.auto()
     NAME_CONFLICT = enum.auto()
     DUPLICATE = enum.auto()
+    HELD = enum.auto()
 
 
 @dataclass(frozen=True)

@@ -139,6 +139,8 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("network-rules", unmatched=_NEW_FEATURE),
         Extension("policy-validate", unmatched=_STATELESS),
         Extension("restore-repair", unmatched=_NEW_FEATURE),
+        Extension("purge-hold", unmatched=_NEW_FEATURE),
+        Extension("purge-hold/end", unmatched=_NEW_FEATURE),
         Extension("rekey/recover", {"update": ["update /sys/rekey/init"]}),
         Extension("replication/dr/primary/config", {"update": ["update /sys/replication/dr/primary/enable"]}),
         Extension("replication/dr/unsent/{path...}", {"read": ["read /sys/raw/{path...}"]}, named_by="unsent"),

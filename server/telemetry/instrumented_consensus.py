@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from typing import Any
 
 from holdfast.cluster.raft.consensus import (
@@ -16,19 +16,23 @@ from holdfast.cluster.raft.consensus import (
 )
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import HoldfastError
+from holdfast.server.clock_sync import ClockSync
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.batch import Batch, Record
 
 
 class InstrumentedConsensus(Consensus):
-    """Delegates to `inner`, counts proposals by outcome, and times proposals and read barriers."""
+    """Delegates to `inner`, counts proposals by outcome, and times proposals and read barriers.
+
+    clocks: delays reads and the leader's work until the cluster's time is known, and restricts eligibility.
+    """
 
     def __init__(
         self,
         inner: Consensus,
         metrics: Metrics,
         runtime: Runtime,
-        before_read: Callable[[float], Awaitable[None]] | None = None,
+        clocks: ClockSync | None = None,
     ) -> None:
         self._inner = inner
         self._metrics = metrics
@@ -37,8 +41,8 @@ class InstrumentedConsensus(Consensus):
         """Called with each batch that this node proposes. Raises to reject the proposal."""
         self.check_read: Callable[[bytes], None] | None = None
         """Called with each key or prefix that is read; raises if it cannot be served."""
-        self.before_read = before_read
-        """Awaited at the end of each read barrier, with the time that remains."""
+        self._clocks = clocks
+        self._has_time: Callable[[], bool] = (lambda: True) if clocks is None else clocks.has_time
         self.propose_remotely: Callable[..., Coroutine[Any, Any, Outcome]] | None = None
         """If set, replaces the consensus module's `propose`, for writes that involve another cluster."""
         self.find_duplicate: Callable[[bytes], Coroutine[Any, Any, bytes | None]] | None = None
@@ -61,10 +65,12 @@ class InstrumentedConsensus(Consensus):
             self._metrics.proposal_done(label, self._runtime.monotonic() - started)
 
     def stable_position(self, keys: Iterable[bytes]) -> int | None:
-        return None if self.propose_remotely is not None else self._inner.stable_position(keys)
+        if self.propose_remotely is not None or not self._has_time():
+            return None
+        return self._inner.stable_position(keys)
 
     def current(self) -> bool:
-        return self._inner.current()
+        return self._inner.current() and self._has_time()
 
     def is_member(self) -> bool:
         return self._inner.is_member()
@@ -82,7 +88,7 @@ class InstrumentedConsensus(Consensus):
         return self._inner.leads()
 
     def leader_term(self) -> int:
-        return self._inner.leader_term()
+        return self._inner.leader_term() if self._has_time() else 0
 
     def contact(self) -> Contact:
         return self._inner.contact()
@@ -95,8 +101,8 @@ class InstrumentedConsensus(Consensus):
         index = await self._inner.read_barrier(timeout_s=timeout_s)
         took_s = self._runtime.monotonic() - started
         self._metrics.read_barrier_done(took_s)
-        if self.before_read is not None:
-            await self.before_read(timeout_s - took_s)
+        if self._clocks is not None:
+            await self._clocks.wait_until_set(timeout_s - took_s)
         return index
 
     def get(self, key: bytes) -> Coroutine[Any, Any, Record | None]:
@@ -131,7 +137,10 @@ class InstrumentedConsensus(Consensus):
         return self._inner.status()
 
     def set_eligible(self, *, eligible: bool) -> None:
-        self._inner.set_eligible(eligible=eligible)
+        if self._clocks is None:
+            self._inner.set_eligible(eligible=eligible)
+        else:
+            self._clocks.set_unsealed(eligible=eligible)
 
     def set_low_on_disk(self, *, low: bool) -> None:
         self._inner.set_low_on_disk(low=low)

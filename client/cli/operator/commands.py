@@ -48,6 +48,7 @@ operator.add_later(
         "members": "holdfast.client.cli.operator.raft:list_peers",  # Vault's name
         "key-status": "holdfast.client.cli.operator.rotate:key_status",
         "pki": "holdfast.client.cli.operator.pki:pki",
+        "purge-hold": "holdfast.client.cli.operator.purge_hold:purge_hold",
         "raft": "holdfast.client.cli.operator.raft:raft",
         "replication": "holdfast.client.cli.operator.replication:replication",
         "rekey": "holdfast.client.cli.operator.keys:rekey",

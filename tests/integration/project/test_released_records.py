@@ -29,6 +29,11 @@ SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "server.clock_sync:_Leader",
+    "server.clock_sync:_Query",
+    "server.clock_sync:_Reading",
+    "server.purge_hold:Hold",
+    "server.purge_hold:_Saved",
     "cluster.seal.providers.declarations:Difference",
     "cluster.seal.providers.health:ProviderStatus",
 }

@@ -25,6 +25,7 @@ from holdfast.cluster.clock import ClusterClock
 from holdfast.server import audit_settings
 from holdfast.server.config import AuditSettings
 from holdfast.server.node import Node
+from holdfast.server.purge_hold import PurgeHold
 from holdfast.storage.keys import KeyClass
 
 AREAS = PLUGIN_AREAS | SYSTEM_AREAS
@@ -92,6 +93,7 @@ def _isolated(world: World) -> Iterator[None]:
     """Stop the wall clock and disconnect the network: without its configuration, a plugin calls a default endpoint."""
     replacements: tuple[tuple[object, str, object], ...] = (
         (ClusterClock, "now_s", lambda _clock: world.now_s),
+        (PurgeHold, "_begin", lambda _hold, _cause: None),  # purges must race too, and the clock steps to reach them
         (audit_settings, "DiscardingAuditSettings", AuditSettings),  # a device that writes needs a thread
         (Node, "_on_inconsistent", lambda _node, found: world.inconsistencies.append(found)),
         (time, "sleep", lambda _seconds: None),

@@ -58,7 +58,7 @@ _UNUSED_JOBS = (
     "API address",
     "loaded snapshots",
 )
-_SLOW_JOBS = ("housekeeping", "deferred writes", "leases")
+_SLOW_JOBS = ("housekeeping", "deferred writes", "leases", "purge hold")
 
 
 async def _rest_longer(rest_s: float) -> None:
@@ -156,6 +156,7 @@ class Cluster:
     members: the nodes of the cluster. If there are several, each is an instance of this class.
     engines: the plugins that the node loads. With fewer, it starts faster.
     probes_readiness: whether the readiness probes run. Otherwise they count as passed, to save CPU time.
+    clock_error_s: how far the node's wall clock is ahead.
     settings: further fields of the node's configuration, for its next start.
     node: None while the cluster is down.
     shares: the unseal keys that may be in force, newest first.
@@ -168,6 +169,7 @@ class Cluster:
         self.members: tuple[str, ...] = (name,)
         self.engines = (KvEngine, ApproleMethod, lambda: DatabaseEngine(Connections({PLUGIN: database})))
         self.probes_readiness = False
+        self.clock_error_s = 0.0
         self.settings: dict[str, Any] = {}
         self.network = network
         self.database = database
@@ -224,7 +226,7 @@ class Cluster:
             **self.settings,
         )
         clock, rng = asyncio.get_running_loop().time, random.Random(self._rng.random())
-        runtime = Runtime(clock, lambda: _UNIX_TIME_S + clock(), rng.randbytes, rng)
+        runtime = Runtime(clock, lambda: _UNIX_TIME_S + clock() + self.clock_error_s, rng.randbytes, rng)
 
         async def start() -> SimulatedNode:
             node = SimulatedNode(self, config, runtime)

@@ -15,6 +15,7 @@ const REASONS = {
   near_limit: { tone: "warning", label: "Near its version limit" },
   name_conflict: { tone: "warning", label: "Name conflict" },
   duplicate: { tone: "danger", label: "Duplicate key" },
+  held: { tone: "warning", label: "Purges held" },
   unchecked: { tone: "warning", label: "Not checked" },
 } as const;
 

@@ -1,0 +1,60 @@
+"""`holdfast operator purge-hold`: shows and ends the hold on scheduled purges."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+from holdfast.client.cli.output import pairs
+
+_PATH = "sys/purge-hold"
+
+
+@click.group("purge-hold", cls=Group, context_settings=SETTINGS)
+def purge_hold() -> None:
+    """Show or end the hold on scheduled purges.
+
+    Scheduled purges, tidying and the pruning of backups wait while the nodes' clocks disagree, and for 24 hours after
+    a large forward step of the time or a long shutdown.
+
+    \b
+    Examples:
+      holdfast operator purge-hold status
+      holdfast operator purge-hold end
+    """
+
+
+@purge_hold.command(cls=Command, context_settings=SETTINGS)
+@pass_app
+def status(app: App) -> None:
+    """Show whether purges are held, and why.
+
+    \b
+    Example:
+      holdfast operator purge-hold status
+    """
+    _show(app, app.read(_PATH))
+
+
+@purge_hold.command(cls=Command, context_settings=SETTINGS)
+@yes_option
+@pass_app
+def end(app: App, yes: bool) -> None:  # noqa: FBT001
+    """Confirm the cluster's time, and resume purges.
+
+    Check the nodes' clocks first. What is purged cannot be recovered.
+
+    \b
+    Example:
+      holdfast operator purge-hold end
+    """
+    app.confirm("Deleted objects and backups that are overdue by the cluster's time will be destroyed.", yes=yes)
+    _show(app, app.write(f"{_PATH}/end", {}))
+
+
+def _show(app: App, data: Mapping[str, Any]) -> None:
+    facts = {"Held": data["held"]} | ({"Reason": data["reason"]} if data["held"] else {})
+    app.show({"data": dict(data)}, lambda: pairs(facts))
