@@ -17,6 +17,7 @@ class InitResult:
     root_token: str = field(repr=False)
     vault_mode: bool | None = None
     """Whether the cluster is in Vault mode; None if its release does not report that."""
+    warnings: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

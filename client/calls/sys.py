@@ -82,7 +82,10 @@ def step_down() -> Call[str]:
 
 def _init_result(response: pb.InitResponse) -> InitResult:
     return InitResult(
-        tuple(response.shares), response.root_token, response.vault_mode if response.HasField("vault_mode") else None
+        tuple(response.shares),
+        response.root_token,
+        response.vault_mode if response.HasField("vault_mode") else None,
+        tuple(response.warnings),
     )
 
 

@@ -18,6 +18,12 @@ M = TypeVar("M", bound=Message)
 Handle = Callable[[Request], Awaitable[Response]]
 
 
+def build_request(call: Call, operation: Operation, path: str, data: Mapping[str, Any]) -> Request:
+    """Return the core request for an operator's call."""
+    request = request_of(call, operation, path, dict(data))
+    return msgspec.structs.replace(request, request_id=None, consistency=Consistency.LINEARIZABLE)
+
+
 async def ask(
     handle: Handle,
     call: Call,
@@ -30,8 +36,7 @@ async def ask(
 
     names: maps a core parameter to its field name in the gRPC message, so that an InvalidArgument names that field.
     """
-    request = request_of(call, operation, path, dict(data or {}))
-    request = msgspec.structs.replace(request, request_id=None, consistency=Consistency.LINEARIZABLE)
+    request = build_request(call, operation, path, data or {})
     try:
         return data_of(await handle(request))
     except InvalidArgument as error:

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.core.plugin import Operation
-from holdfast.gateways.common.call import Call
-from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
+from holdfast.gateways.common.call import Call, data_of
+from holdfast.gateways.grpc.operator_calls import Handle, ask, build_request, to_message
 from holdfast.gateways.grpc.rpc import probe, rpc
 from holdfast.proto.v1 import sys_pb2 as pb
 
@@ -25,9 +25,13 @@ class SysService:
     @rpc
     async def Init(self, message: pb.InitRequest, call: Call) -> pb.InitResponse:
         data = {"secret_shares": message.secret_shares, "secret_threshold": message.secret_threshold}
-        result = await ask(self._handle, call, Operation.UPDATE, "sys/init", data)
+        response = await self._handle(build_request(call, Operation.UPDATE, "sys/init", data))
+        result = data_of(response)
         return pb.InitResponse(
-            shares=result["keys"], root_token=result["root_token"], vault_mode=result.get("vault_mode")
+            shares=result["keys"],
+            root_token=result["root_token"],
+            vault_mode=result.get("vault_mode"),
+            warnings=response.warnings,
         )
 
     @probe

@@ -16,7 +16,7 @@ from google.protobuf import timestamp_pb2 as google_dot_protobuf_dot_timestamp__
 from holdfast.proto.v1 import seal_provider_pb2 as holdfast_dot_proto_dot_v1_dot_seal__provider__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bholdfast/proto/v1/sys.proto\x12\x0bholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a%holdfast/proto/v1/seal_provider.proto\">\n\x0bInitRequest\x12\x15\n\rsecret_shares\x18\x01 \x01(\r\x12\x18\n\x10secret_threshold\x18\x02 \x01(\r\"Z\n\x0cInitResponse\x12\x0e\n\x06shares\x18\x01 \x03(\t\x12\x12\n\nroot_token\x18\x02 \x01(\t\x12\x17\n\nvault_mode\x18\n \x01(\x08H\x00\x88\x01\x01\x42\r\n\x0b_vault_mode\"\x13\n\x11SealStatusRequest\"\xfa\x04\n\x12SealStatusResponse\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x13\n\x0binitialized\x18\x02 \x01(\x08\x12\x0e\n\x06sealed\x18\x03 \x01(\x08\x12\x11\n\tthreshold\x18\x04 \x01(\r\x12\x0e\n\x06shares\x18\x05 \x01(\r\x12\x10\n\x08progress\x18\x06 \x01(\r\x12\r\n\x05nonce\x18\x07 \x01(\t\x12\x0f\n\x07version\x18\x08 \x01(\t\x12\x14\n\x0c\x63luster_name\x18\t \x01(\t\x12\x12\n\ncluster_id\x18\n \x01(\t\x12\x0f\n\x07node_id\x18\x0b \x01(\t\x12\x18\n\x10last_seal_reason\x18\x0c \x01(\t\x12\x32\n\x0elast_seal_time\x18\r \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04role\x18\x0e \x01(\t\x12\x11\n\tleader_id\x18\x0f \x01(\t\x12\x1d\n\x15quorum_contact_age_ms\x18\x10 \x01(\x04\x12\x37\n\x0eseal_providers\x18\x11 \x03(\x0b\x32\x1f.holdfast.v1.SealProviderHealth\x12\x11\n\tnext_step\x18\x12 \x01(\t\x12\x14\n\x0cimport_state\x18\x13 \x01(\t\x12\r\n\x05\x64rill\x18\x1e \x01(\x08\x12\x15\n\rforeign_peers\x18( \x03(\t\x12\x12\n\x05ready\x18) \x01(\x08H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18* \x01(\t\x12\x1b\n\x13replication_dr_mode\x18+ \x01(\t\x12$\n\x1creplication_performance_mode\x18, \x01(\t\x12\x1a\n\x12\x64iffering_settings\x18< \x03(\tB\x08\n\x06_ready\">\n\rUnsealRequest\x12\r\n\x05share\x18\x01 \x01(\t\x12\r\n\x05reset\x18\x02 \x01(\x08\x12\x0f\n\x07\x63luster\x18\x03 \x01(\x08\"\x83\x01\n\x0eUnsealResponse\x12/\n\x06status\x18\x01 \x01(\x0b\x32\x1f.holdfast.v1.SealStatusResponse\x12*\n\x07members\x18\x02 \x03(\x0b\x32\x19.holdfast.v1.MemberUnseal\x12\x14\n\x0c\x63luster_done\x18\x03 \x01(\x08\"R\n\x0cMemberUnseal\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08unsealed\x18\x02 \x01(\x08\x12\x0f\n\x07\x61lready\x18\x03 \x01(\x08\x12\x0e\n\x06reason\x18\x04 \x01(\t\"\r\n\x0bSealRequest\"\x0e\n\x0cSealResponse\"\x0f\n\rHealthRequest\"\xfd\x04\n\x0eHealthResponse\x12\x30\n\x05state\x18\x01 \x01(\x0e\x32!.holdfast.v1.HealthResponse.State\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12/\n\x0bserver_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05\x64rill\x18\x05 \x01(\x08\x12\x1a\n\rclock_skew_ms\x18\x06 \x01(\x12H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x34\n\x07primary\x18\x08 \x01(\x0b\x32#.holdfast.v1.HealthResponse.Primary\x12\x1b\n\x13replication_dr_mode\x18\t \x01(\t\x12$\n\x1creplication_performance_mode\x18\n \x01(\t\x1a\x42\n\x07Primary\x12\x0e\n\x06\x65pochs\x18\x01 \x03(\t\x12\x17\n\x0fmay_be_replaced\x18\x02 \x01(\x08\x12\x0e\n\x06\x66\x65nced\x18\x03 \x01(\x08\"\xdb\x01\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x10\n\x0cSTATE_ACTIVE\x10\x01\x12\x11\n\rSTATE_STANDBY\x10\x02\x12\x10\n\x0cSTATE_SEALED\x10\x03\x12\x17\n\x13STATE_UNINITIALIZED\x10\x04\x12\x13\n\x0fSTATE_NO_LEADER\x10\x05\x12\x16\n\x12STATE_DR_SECONDARY\x10\x06\x12\x13\n\x0fSTATE_IMPORTING\x10\x07\x12\x12\n\x0eSTATE_STOPPING\x10\x08\x12\x15\n\x11STATE_UNAVAILABLE\x10\tB\x10\n\x0e_clock_skew_ms\"\x16\n\x14ServiceStatusRequest\"\xc7\x02\n\x15ServiceStatusResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05ready\x18\x02 \x01(\x08\x12\x14\n\x0cserves_reads\x18\x03 \x01(\x08\x12\x1a\n\rserves_writes\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12\x11\n\tnext_step\x18\x06 \x01(\t\x12\x1e\n\x11\x66\x61ilure_tolerance\x18\x07 \x01(\rH\x01\x88\x01\x01\x12\x1b\n\x13replication_dr_mode\x18\x08 \x01(\t\x12$\n\x1creplication_performance_mode\x18\t \x01(\t\x12\x12\n\nvault_mode\x18\n \x01(\x08\x12\x1a\n\x12\x64iffering_settings\x18< \x03(\tB\x10\n\x0e_serves_writesB\x14\n\x12_failure_tolerance\"\x0f\n\rLeaderRequest\"Z\n\x0eLeaderResponse\x12\x0f\n\x07is_self\x18\x01 \x01(\x08\x12\x11\n\tleader_id\x18\x02 \x01(\t\x12\x16\n\x0eleader_address\x18\x03 \x01(\t\x12\x0c\n\x04term\x18\x04 \x01(\x04\"\x11\n\x0fStepDownRequest\")\n\x10StepDownResponse\x12\x15\n\rnew_leader_id\x18\x01 \x01(\t2\xbf\x04\n\nSysService\x12;\n\x04Init\x12\x18.holdfast.v1.InitRequest\x1a\x19.holdfast.v1.InitResponse\x12M\n\nSealStatus\x12\x1e.holdfast.v1.SealStatusRequest\x1a\x1f.holdfast.v1.SealStatusResponse\x12\x41\n\x06Unseal\x12\x1a.holdfast.v1.UnsealRequest\x1a\x1b.holdfast.v1.UnsealResponse\x12;\n\x04Seal\x12\x18.holdfast.v1.SealRequest\x1a\x19.holdfast.v1.SealResponse\x12\x41\n\x06Health\x12\x1a.holdfast.v1.HealthRequest\x1a\x1b.holdfast.v1.HealthResponse\x12V\n\rServiceStatus\x12!.holdfast.v1.ServiceStatusRequest\x1a\".holdfast.v1.ServiceStatusResponse\x12\x41\n\x06Leader\x12\x1a.holdfast.v1.LeaderRequest\x1a\x1b.holdfast.v1.LeaderResponse\x12G\n\x08StepDown\x12\x1c.holdfast.v1.StepDownRequest\x1a\x1d.holdfast.v1.StepDownResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1bholdfast/proto/v1/sys.proto\x12\x0bholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a%holdfast/proto/v1/seal_provider.proto\">\n\x0bInitRequest\x12\x15\n\rsecret_shares\x18\x01 \x01(\r\x12\x18\n\x10secret_threshold\x18\x02 \x01(\r\"l\n\x0cInitResponse\x12\x0e\n\x06shares\x18\x01 \x03(\t\x12\x12\n\nroot_token\x18\x02 \x01(\t\x12\x17\n\nvault_mode\x18\n \x01(\x08H\x00\x88\x01\x01\x12\x10\n\x08warnings\x18\x0b \x03(\tB\r\n\x0b_vault_mode\"\x13\n\x11SealStatusRequest\"\xfa\x04\n\x12SealStatusResponse\x12\x0c\n\x04type\x18\x01 \x01(\t\x12\x13\n\x0binitialized\x18\x02 \x01(\x08\x12\x0e\n\x06sealed\x18\x03 \x01(\x08\x12\x11\n\tthreshold\x18\x04 \x01(\r\x12\x0e\n\x06shares\x18\x05 \x01(\r\x12\x10\n\x08progress\x18\x06 \x01(\r\x12\r\n\x05nonce\x18\x07 \x01(\t\x12\x0f\n\x07version\x18\x08 \x01(\t\x12\x14\n\x0c\x63luster_name\x18\t \x01(\t\x12\x12\n\ncluster_id\x18\n \x01(\t\x12\x0f\n\x07node_id\x18\x0b \x01(\t\x12\x18\n\x10last_seal_reason\x18\x0c \x01(\t\x12\x32\n\x0elast_seal_time\x18\r \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\x0c\n\x04role\x18\x0e \x01(\t\x12\x11\n\tleader_id\x18\x0f \x01(\t\x12\x1d\n\x15quorum_contact_age_ms\x18\x10 \x01(\x04\x12\x37\n\x0eseal_providers\x18\x11 \x03(\x0b\x32\x1f.holdfast.v1.SealProviderHealth\x12\x11\n\tnext_step\x18\x12 \x01(\t\x12\x14\n\x0cimport_state\x18\x13 \x01(\t\x12\r\n\x05\x64rill\x18\x1e \x01(\x08\x12\x15\n\rforeign_peers\x18( \x03(\t\x12\x12\n\x05ready\x18) \x01(\x08H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18* \x01(\t\x12\x1b\n\x13replication_dr_mode\x18+ \x01(\t\x12$\n\x1creplication_performance_mode\x18, \x01(\t\x12\x1a\n\x12\x64iffering_settings\x18< \x03(\tB\x08\n\x06_ready\">\n\rUnsealRequest\x12\r\n\x05share\x18\x01 \x01(\t\x12\r\n\x05reset\x18\x02 \x01(\x08\x12\x0f\n\x07\x63luster\x18\x03 \x01(\x08\"\x83\x01\n\x0eUnsealResponse\x12/\n\x06status\x18\x01 \x01(\x0b\x32\x1f.holdfast.v1.SealStatusResponse\x12*\n\x07members\x18\x02 \x03(\x0b\x32\x19.holdfast.v1.MemberUnseal\x12\x14\n\x0c\x63luster_done\x18\x03 \x01(\x08\"R\n\x0cMemberUnseal\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\x10\n\x08unsealed\x18\x02 \x01(\x08\x12\x0f\n\x07\x61lready\x18\x03 \x01(\x08\x12\x0e\n\x06reason\x18\x04 \x01(\t\"\r\n\x0bSealRequest\"\x0e\n\x0cSealResponse\"\x0f\n\rHealthRequest\"\xfd\x04\n\x0eHealthResponse\x12\x30\n\x05state\x18\x01 \x01(\x0e\x32!.holdfast.v1.HealthResponse.State\x12\x0f\n\x07node_id\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\t\x12/\n\x0bserver_time\x18\x04 \x01(\x0b\x32\x1a.google.protobuf.Timestamp\x12\r\n\x05\x64rill\x18\x05 \x01(\x08\x12\x1a\n\rclock_skew_ms\x18\x06 \x01(\x12H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x07 \x01(\t\x12\x34\n\x07primary\x18\x08 \x01(\x0b\x32#.holdfast.v1.HealthResponse.Primary\x12\x1b\n\x13replication_dr_mode\x18\t \x01(\t\x12$\n\x1creplication_performance_mode\x18\n \x01(\t\x1a\x42\n\x07Primary\x12\x0e\n\x06\x65pochs\x18\x01 \x03(\t\x12\x17\n\x0fmay_be_replaced\x18\x02 \x01(\x08\x12\x0e\n\x06\x66\x65nced\x18\x03 \x01(\x08\"\xdb\x01\n\x05State\x12\x15\n\x11STATE_UNSPECIFIED\x10\x00\x12\x10\n\x0cSTATE_ACTIVE\x10\x01\x12\x11\n\rSTATE_STANDBY\x10\x02\x12\x10\n\x0cSTATE_SEALED\x10\x03\x12\x17\n\x13STATE_UNINITIALIZED\x10\x04\x12\x13\n\x0fSTATE_NO_LEADER\x10\x05\x12\x16\n\x12STATE_DR_SECONDARY\x10\x06\x12\x13\n\x0fSTATE_IMPORTING\x10\x07\x12\x12\n\x0eSTATE_STOPPING\x10\x08\x12\x15\n\x11STATE_UNAVAILABLE\x10\tB\x10\n\x0e_clock_skew_ms\"\x16\n\x14ServiceStatusRequest\"\xc7\x02\n\x15ServiceStatusResponse\x12\x0f\n\x07node_id\x18\x01 \x01(\t\x12\r\n\x05ready\x18\x02 \x01(\x08\x12\x14\n\x0cserves_reads\x18\x03 \x01(\x08\x12\x1a\n\rserves_writes\x18\x04 \x01(\x08H\x00\x88\x01\x01\x12\x0e\n\x06reason\x18\x05 \x01(\t\x12\x11\n\tnext_step\x18\x06 \x01(\t\x12\x1e\n\x11\x66\x61ilure_tolerance\x18\x07 \x01(\rH\x01\x88\x01\x01\x12\x1b\n\x13replication_dr_mode\x18\x08 \x01(\t\x12$\n\x1creplication_performance_mode\x18\t \x01(\t\x12\x12\n\nvault_mode\x18\n \x01(\x08\x12\x1a\n\x12\x64iffering_settings\x18< \x03(\tB\x10\n\x0e_serves_writesB\x14\n\x12_failure_tolerance\"\x0f\n\rLeaderRequest\"Z\n\x0eLeaderResponse\x12\x0f\n\x07is_self\x18\x01 \x01(\x08\x12\x11\n\tleader_id\x18\x02 \x01(\t\x12\x16\n\x0eleader_address\x18\x03 \x01(\t\x12\x0c\n\x04term\x18\x04 \x01(\x04\"\x11\n\x0fStepDownRequest\")\n\x10StepDownResponse\x12\x15\n\rnew_leader_id\x18\x01 \x01(\t2\xbf\x04\n\nSysService\x12;\n\x04Init\x12\x18.holdfast.v1.InitRequest\x1a\x19.holdfast.v1.InitResponse\x12M\n\nSealStatus\x12\x1e.holdfast.v1.SealStatusRequest\x1a\x1f.holdfast.v1.SealStatusResponse\x12\x41\n\x06Unseal\x12\x1a.holdfast.v1.UnsealRequest\x1a\x1b.holdfast.v1.UnsealResponse\x12;\n\x04Seal\x12\x18.holdfast.v1.SealRequest\x1a\x19.holdfast.v1.SealResponse\x12\x41\n\x06Health\x12\x1a.holdfast.v1.HealthRequest\x1a\x1b.holdfast.v1.HealthResponse\x12V\n\rServiceStatus\x12!.holdfast.v1.ServiceStatusRequest\x1a\".holdfast.v1.ServiceStatusResponse\x12\x41\n\x06Leader\x12\x1a.holdfast.v1.LeaderRequest\x1a\x1b.holdfast.v1.LeaderResponse\x12G\n\x08StepDown\x12\x1c.holdfast.v1.StepDownRequest\x1a\x1d.holdfast.v1.StepDownResponseB(Z&holdfast.example/client/gen/holdfastv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -27,41 +27,41 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_INITREQUEST']._serialized_start=116
   _globals['_INITREQUEST']._serialized_end=178
   _globals['_INITRESPONSE']._serialized_start=180
-  _globals['_INITRESPONSE']._serialized_end=270
-  _globals['_SEALSTATUSREQUEST']._serialized_start=272
-  _globals['_SEALSTATUSREQUEST']._serialized_end=291
-  _globals['_SEALSTATUSRESPONSE']._serialized_start=294
-  _globals['_SEALSTATUSRESPONSE']._serialized_end=928
-  _globals['_UNSEALREQUEST']._serialized_start=930
-  _globals['_UNSEALREQUEST']._serialized_end=992
-  _globals['_UNSEALRESPONSE']._serialized_start=995
-  _globals['_UNSEALRESPONSE']._serialized_end=1126
-  _globals['_MEMBERUNSEAL']._serialized_start=1128
-  _globals['_MEMBERUNSEAL']._serialized_end=1210
-  _globals['_SEALREQUEST']._serialized_start=1212
-  _globals['_SEALREQUEST']._serialized_end=1225
-  _globals['_SEALRESPONSE']._serialized_start=1227
-  _globals['_SEALRESPONSE']._serialized_end=1241
-  _globals['_HEALTHREQUEST']._serialized_start=1243
-  _globals['_HEALTHREQUEST']._serialized_end=1258
-  _globals['_HEALTHRESPONSE']._serialized_start=1261
-  _globals['_HEALTHRESPONSE']._serialized_end=1898
-  _globals['_HEALTHRESPONSE_PRIMARY']._serialized_start=1592
-  _globals['_HEALTHRESPONSE_PRIMARY']._serialized_end=1658
-  _globals['_HEALTHRESPONSE_STATE']._serialized_start=1661
-  _globals['_HEALTHRESPONSE_STATE']._serialized_end=1880
-  _globals['_SERVICESTATUSREQUEST']._serialized_start=1900
-  _globals['_SERVICESTATUSREQUEST']._serialized_end=1922
-  _globals['_SERVICESTATUSRESPONSE']._serialized_start=1925
-  _globals['_SERVICESTATUSRESPONSE']._serialized_end=2252
-  _globals['_LEADERREQUEST']._serialized_start=2254
-  _globals['_LEADERREQUEST']._serialized_end=2269
-  _globals['_LEADERRESPONSE']._serialized_start=2271
-  _globals['_LEADERRESPONSE']._serialized_end=2361
-  _globals['_STEPDOWNREQUEST']._serialized_start=2363
-  _globals['_STEPDOWNREQUEST']._serialized_end=2380
-  _globals['_STEPDOWNRESPONSE']._serialized_start=2382
-  _globals['_STEPDOWNRESPONSE']._serialized_end=2423
-  _globals['_SYSSERVICE']._serialized_start=2426
-  _globals['_SYSSERVICE']._serialized_end=3001
+  _globals['_INITRESPONSE']._serialized_end=288
+  _globals['_SEALSTATUSREQUEST']._serialized_start=290
+  _globals['_SEALSTATUSREQUEST']._serialized_end=309
+  _globals['_SEALSTATUSRESPONSE']._serialized_start=312
+  _globals['_SEALSTATUSRESPONSE']._serialized_end=946
+  _globals['_UNSEALREQUEST']._serialized_start=948
+  _globals['_UNSEALREQUEST']._serialized_end=1010
+  _globals['_UNSEALRESPONSE']._serialized_start=1013
+  _globals['_UNSEALRESPONSE']._serialized_end=1144
+  _globals['_MEMBERUNSEAL']._serialized_start=1146
+  _globals['_MEMBERUNSEAL']._serialized_end=1228
+  _globals['_SEALREQUEST']._serialized_start=1230
+  _globals['_SEALREQUEST']._serialized_end=1243
+  _globals['_SEALRESPONSE']._serialized_start=1245
+  _globals['_SEALRESPONSE']._serialized_end=1259
+  _globals['_HEALTHREQUEST']._serialized_start=1261
+  _globals['_HEALTHREQUEST']._serialized_end=1276
+  _globals['_HEALTHRESPONSE']._serialized_start=1279
+  _globals['_HEALTHRESPONSE']._serialized_end=1916
+  _globals['_HEALTHRESPONSE_PRIMARY']._serialized_start=1610
+  _globals['_HEALTHRESPONSE_PRIMARY']._serialized_end=1676
+  _globals['_HEALTHRESPONSE_STATE']._serialized_start=1679
+  _globals['_HEALTHRESPONSE_STATE']._serialized_end=1898
+  _globals['_SERVICESTATUSREQUEST']._serialized_start=1918
+  _globals['_SERVICESTATUSREQUEST']._serialized_end=1940
+  _globals['_SERVICESTATUSRESPONSE']._serialized_start=1943
+  _globals['_SERVICESTATUSRESPONSE']._serialized_end=2270
+  _globals['_LEADERREQUEST']._serialized_start=2272
+  _globals['_LEADERREQUEST']._serialized_end=2287
+  _globals['_LEADERRESPONSE']._serialized_start=2289
+  _globals['_LEADERRESPONSE']._serialized_end=2379
+  _globals['_STEPDOWNREQUEST']._serialized_start=2381
+  _globals['_STEPDOWNREQUEST']._serialized_end=2398
+  _globals['_STEPDOWNRESPONSE']._serialized_start=2400
+  _globals['_STEPDOWNRESPONSE']._serialized_end=2441
+  _globals['_SYSSERVICE']._serialized_start=2444
+  _globals['_SYSSERVICE']._serialized_end=3019
 # @@protoc_insertion_point(module_scope)

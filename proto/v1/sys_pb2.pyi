@@ -52,6 +52,7 @@ class InitResponse(_message.Message):
     SHARES_FIELD_NUMBER: _builtins.int
     ROOT_TOKEN_FIELD_NUMBER: _builtins.int
     VAULT_MODE_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     root_token: _builtins.str
     vault_mode: _builtins.bool
     """Whether the new cluster is in Vault mode; absent up to release 0.4.0."""
@@ -59,16 +60,21 @@ class InitResponse(_message.Message):
     def shares(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Each share is one line of printable ASCII."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What the operator should know, for example that the declared requests are skipped."""
+
     def __init__(
         self,
         *,
         shares: _abc.Iterable[_builtins.str] | None = ...,
         root_token: _builtins.str = ...,
         vault_mode: _builtins.bool | None = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode", "vault_mode", b"vault_mode"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode", "root_token", b"root_token", "shares", b"shares", "vault_mode", b"vault_mode"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode", "root_token", b"root_token", "shares", b"shares", "vault_mode", b"vault_mode", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__vault_mode: _TypeAlias = _typing.Literal["vault_mode"]  # noqa: Y015
     _WhichOneofArgType__vault_mode: _TypeAlias = _typing.Literal["_vault_mode", b"_vault_mode"]  # noqa: Y015

@@ -10,7 +10,7 @@ import click
 
 from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pass_app
 from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, format_for_stderr
-from holdfast.client.cli.output import table
+from holdfast.client.cli.output import Format, table
 from holdfast.client.cli.status import status_facts, status_text
 from holdfast.client.local_errors import LocalError
 from holdfast.common.openpgp import dearmor
@@ -112,8 +112,12 @@ def init(
     with app.client() as client:
         if pgp_keys or root_token_pgp_key:
             result = _init_encrypted(client, key_shares, threshold, ",".join(pgp_keys), root_token_pgp_key)
+            warnings = () if app.format is Format.TABLE else result.warnings  # in that format, they were printed
         else:
             result = client.sys.init(shares=key_shares, threshold=threshold)
+            warnings = result.warnings
+    for warning in warnings:
+        app.caution(warning)
     value = {
         "unseal_keys": list(result.shares),
         "unseal_keys_b64": list(result.shares),  # Vault's field name; `operator unseal` accepts them unchanged
@@ -249,8 +253,13 @@ def _init_encrypted(client: Client, shares: int, threshold: int, key_files: str,
         "pgp_keys": read_key_files(key_files),
         "root_token_pgp_key": "".join(read_key_files(token_key_file)),
     }
-    created = client.logical.write("sys/init", parameters).data or {}
-    return InitResult(shares=tuple(map(_on_one_line, created["keys"])), root_token=_on_one_line(created["root_token"]))
+    response = client.logical.write("sys/init", parameters)
+    created = response.data or {}
+    return InitResult(
+        shares=tuple(map(_on_one_line, created["keys"])),
+        root_token=_on_one_line(created["root_token"]),
+        warnings=tuple(response.warnings),
+    )
 
 
 def _on_one_line(text: str) -> str:
