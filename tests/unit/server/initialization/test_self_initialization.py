@@ -3,142 +3,39 @@
 import asyncio
 import json
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, nullcontext, suppress
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
-import pyrage
 import pysequoia
 import pytest
-import yaml
 from support.peers import PATIENCE_S, patient
+from support.self_initializing import HOLDER, PUBLIC_KEY, REQUESTS, avoid_slow_work, new_nodes
 
-from holdfast.client.local_node import free_ports
 from holdfast.client.snapshot_files import read_unseal_keys
-from holdfast.cluster.seal.providers.processes import ProviderProcesses
-from holdfast.cluster.seal.providers.worker import call_provider
+from holdfast.cluster.raft.autopilot import Autopilot
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import NotFound, Unavailable
 from holdfast.server import pki
-from holdfast.server.config_file import parse
-from holdfast.server.initialization import service
+from holdfast.server.initialization import contacts, service
 from holdfast.server.join import automatic
 from holdfast.server.node import Node
 from holdfast.server.snapshots import schedule
-from holdfast.storage.transaction import Transaction
 
-HOLDER = pysequoia.Tsk.generate(user_id="holder <holder@example.test>")
-PUBLIC_KEY = str(HOLDER.extract_certificate())
 FOREIGN_BACKUP = "holdfast-0123abcd-20200101T000000Z-7.hfsnap"
-
-POLICY = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
-VERSION = {"eval_source": "response", "response_name": "first", "field_selector": ["data", "version"]}
-REQUESTS = [
-    {"name": "mount", "path": "sys/auth/userpass/", "data": {"type": "userpass"}},
-    {"name": "first", "path": "secret/data/first", "data": {"data": {"a": "1"}}},
-    {"name": "policy", "path": "/sys/policies/acl/admin", "data": {"policy": POLICY}},
-    {"name": "token", "path": "auth/token/create-orphan", "data": {"id": "admin-token", "policies": ["admin"]}},
-    {"name": "last", "path": "secret/data/last", "data": {"data": {"version": VERSION}}},
-]
-
-
-class Nodes:
-    """The nodes n0, n1 and so on, with one configuration."""
-
-    def __init__(self, folder: Path, count: int, discovery: str) -> None:
-        self.folder = folder
-        self.running: dict[int, Node] = {}
-        self.requests: list[dict[str, Any]] = REQUESTS
-        addresses = iter(f"127.0.0.1:{port}" for port in free_ports(2 * count))
-        self.members = [
-            {"node_id": f"n{number}", "cluster_address": next(addresses), "api_address": next(addresses)}
-            for number in range(count)
-        ]
-        peers = [member["cluster_address"] for member in self.members]
-        self.discovery = {discovery: peers if discovery == "retry_join" else self.members}
-        pki.replace_file(folder / "secret", b"a" * 32, mode=0o600)
-        pki.replace_file(folder / "age", str(pyrage.x25519.Identity.generate()).encode(), mode=0o600)
-
-    def build(self, number: int, **settings: Any) -> Node:
-        member = self.members[number]
-        document = {
-            "node_id": member["node_id"],
-            "data_dir": f"data-{number}",
-            "disk_reserve": 0,
-            "raft": {"election_timeout": "10s"},
-            "api": {"bind": member["api_address"], "tls_disable": True},
-            "cluster": {"bind": member["cluster_address"], "secret_file": "secret", **self.discovery},
-            "seal": {
-                "quorum_loss_grace": "5m",
-                "on_quorum_return": "auto",
-                "providers": {"file": {"type": "age", "identity_file": "age"}},
-                "provider_keys": {"file": {}},
-            },
-            "initialize": {"pgp_keys": [PUBLIC_KEY], "requests": self.requests},
-        }
-        self.running[number] = Node(parse(yaml.safe_dump(document | settings), self.folder / "node.yaml"))
-        return self.running[number]
-
-    async def start(self, *numbers: int, **settings: Any) -> None:
-        for number in numbers:
-            await self.build(number, **settings).start()
-
-    async def stop(self) -> None:
-        while self.running:
-            _, node = self.running.popitem()
-            await node._grpc_health.stop()
-            await node.discard()
-
-    async def call(self, path: str, operation: str = "read", *, at: int = 0, **data: Any) -> Any:
-        request = Request(operation=Operation(operation), path=path, data=data, token="admin-token")
-        return (await self.running[at]._handle(request)).data
-
-    async def wait_status(self, number: int, condition: Callable[[Any], bool]) -> Any:
-        status = None
-        with suppress(TimeoutError):
-            async with asyncio.timeout(90):
-                while not condition(status := await self.call("sys/seal-status", at=number)):  # noqa: ASYNC110
-                    await asyncio.sleep(0.02)
-                return status
-        pytest.fail(str(status))
-
-    async def wait_advice(self, number: int, text: str) -> Any:
-        return await self.wait_status(number, lambda status: text in status["next_step"])
-
-    async def check_finished(self) -> None:
-        """Check that there is one cluster, in which each request ran once and only the declared token exists."""
-        statuses = [await self.wait_status(number, lambda status: status["ready"]) for number in self.running]
-        assert len({status["cluster_id"] for status in statuses}) == 1
-        for name, data in {"first": {"a": "1"}, "last": {"version": 1}}.items():
-            secret = await self.call(f"secret/data/{name}")
-            assert (secret["data"], secret["metadata"]["version"]) == (data, 1)
-        assert len((await self.call("auth/token/accessors", "list"))["keys"]) == 1
-        node = self.running[0]
-        assert not await Transaction(node._consensus, node._barrier()).list("cluster/initialization")
-
-
-@asynccontextmanager
-async def new_nodes(folder: Path, count: int = 1, discovery: str = "retry_join") -> AsyncIterator[Nodes]:
-    nodes = Nodes(folder, count, discovery)
-    try:
-        yield nodes
-    finally:
-        await nodes.stop()
 
 
 @pytest.fixture(autouse=True)
 def _quick_and_patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def call_in_process(_self: object, order: Any) -> bytes:
-        return call_provider(order).result()
-
-    monkeypatch.setattr(ProviderProcesses, "run", call_in_process)
+    avoid_slow_work(monkeypatch)
+    monkeypatch.setattr(contacts, "ROUNDS", 0)
+    monkeypatch.setattr(Autopilot, "may_vote", lambda *_: True)
     monkeypatch.setattr(service, "POLL_S", 0.1)
     monkeypatch.setattr(service, "RETRY_S", 0.3)
     monkeypatch.setattr(schedule, "INITIAL_DELAY_S", 0)
     monkeypatch.setattr(automatic, "TIMEOUT_S", PATIENCE_S)
     monkeypatch.setattr("holdfast.cluster.peer.network.PeerLimits", patient)
-    monkeypatch.setattr("holdfast.server.node.overwrite_freed_memory_soon", lambda: None)
 
 
 def decrypt(message: str) -> str:
@@ -340,7 +237,7 @@ async def test_restart_after_any_step_finishes_initialization(tmp_path: Path, st
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("step", [3, 6])
+@pytest.mark.parametrize("step", [4, 7])
 async def test_new_leader_continues_without_repeating_a_request(tmp_path: Path, step: int) -> None:
     async with new_nodes(tmp_path, 3, "initial_members") as nodes:
         halts = [asyncio.create_task(halt_after(nodes.build(number), step).wait()) for number in range(3)]
