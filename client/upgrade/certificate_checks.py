@@ -26,6 +26,17 @@ def exportable_certificates(survey: Survey) -> Findings:
             yield f"{prefix}/certificates/{name}"
 
 
+def reused_keys_of_another_type(survey: Survey) -> Findings:
+    """Find the certificates whose policy reuses the key, but names another type or size."""
+    default_bits = {"rsa": 2048, "ec": 256}
+    for prefix, name, latest in _certificates(survey):
+        policy = latest.get("policy", {})
+        if policy.get("reuse_key") and (key := survey.read(f"{prefix}/keys/{name}/latest")):
+            bits = policy["key_bits"] or default_bits.get(policy["key_type"], 0)
+            if min(key["key_bits"], 4096) != bits:  # no two types share a size
+                yield f"{prefix}/certificates/{name}"
+
+
 def keys_exportable_despite_policy(survey: Survey) -> Findings:
     """Find the versions that stayed exportable when their policy got `exportable=false`."""
     for prefix, name, latest in _certificates(survey):

@@ -224,8 +224,9 @@ DATA: Sequence[Change] = (
     Change(
         "PKI certificates",
         "`signature_bits` applies to EC issuers, a subject from a CSR is copied byte for byte, and `use_csr_sans`"
-        " ignores `other_sans`.",
-        "The curve selects the hash, the subject gets Vault's string types, and `other_sans` is added.",
+        " ignores `other_sans`. The first of a CSR's common names is certified.",
+        "The curve selects the hash, the subject gets Vault's string types, and `other_sans` is added. The last common"
+        " name is certified.",
     ),
     Change(
         "PKI roles",

@@ -11,8 +11,8 @@ from cryptography import x509
 
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.engines.pki import keys
-from holdfast.engines.pki.managed.fields import BITS_MAX, MONTHS_MAX
-from holdfast.engines.pki.managed.model import SELF, UNKNOWN, ManagedCertificate, Policy
+from holdfast.engines.pki.managed.fields import MONTHS_MAX
+from holdfast.engines.pki.managed.model import BITS_MAX, SELF, UNKNOWN, ManagedCertificate, Policy
 from holdfast.engines.pki.managed.policy_issuance import DN_NAMES
 from holdfast.engines.pki.name_validation import decode_utf8_string, to_idna
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

@@ -17,6 +17,7 @@ from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.model import (
+    BITS_MAX,
     PEM,
     PKCS12,
     RENEWED_AT_PERCENT,
@@ -29,8 +30,6 @@ from holdfast.engines.pki.managed.model import (
 from holdfast.proto.errors import InvalidArgument
 
 MONTHS_MAX = 1200
-BITS_MAX = 4096
-"""The largest key that the mount generates. A larger key would exceed the time limit of a periodic step."""
 
 POLICY: Mapping[str, Field] = {
     "issuer": Text(

@@ -37,6 +37,9 @@ EARLIEST_PERCENT = 10
 RETRY_DELAY = timedelta(hours=1)
 """The delay before a failed renewal is retried."""
 
+BITS_MAX = 4096
+"""The largest key that the mount generates. A larger key would exceed the time limit of a periodic step."""
+
 
 class Policy(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The policy by which new versions of a certificate are created.
@@ -185,6 +188,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
         if not (self.latest and self.policy.reuse_key):
             return False
         key_type, bits = keys.type_and_bits(parse_certificate(self.current.certificate).public_key())
+        bits = min(bits, BITS_MAX)  # an imported key may be larger than any policy's
         return key_type == self.policy.key_type and bits == (self.policy.key_bits or keys.resolve_key_bits(key_type, 0))
 
     def with_version(self, version: Version) -> ManagedCertificate:

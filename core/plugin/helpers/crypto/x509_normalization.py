@@ -59,6 +59,9 @@ _ZERO_MINIMUM = b"\x80\x01\x00"
 
 _EXTENSION_REQUEST = object_identifier("1.2.840.113549.1.9.14")
 _UNSTRUCTURED_NAME = object_identifier("1.2.840.113549.1.9.2")
+_LISTS = {object_identifier(kind.oid.dotted_string) for kind in (x509.SubjectAlternativeName, x509.ExtendedKeyUsage)}
+"""The extensions that mean nothing when they are empty."""
+
 _ECDSA = {object_identifier(f"1.2.840.10045.4.{suffix}") for suffix in ("1", "3.1", "3.2", "3.3", "3.4")}
 _ED25519 = join(SEQUENCE, object_identifier("1.3.101.112"))
 _EMPTY_BITS = join(BIT_STRING, b"\x00")
@@ -158,6 +161,8 @@ def _extensions(lists: list[bytes]) -> bytes:
         is_critical = flags not in ([], [_FALSE])
         try:
             value = _REWRITERS.get(oid, bytes)(content(wrapped, OCTET_STRING))
+            if oid in _LISTS and not split(value):
+                continue
             rewritten = join(SEQUENCE, oid, _TRUE if is_critical else b"", join(OCTET_STRING, value))
             _check_readable(rewritten)
         except LIBRARY_ERRORS:

@@ -7,6 +7,7 @@ original bytes, which every function here takes. Each raises ValueError for inpu
 from __future__ import annotations
 
 import functools
+import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
@@ -29,6 +30,9 @@ NORMALIZED_BYTES_MAX = 16 * 1024
 """The size limit of input that is not strict DER, which takes much longer to read."""
 
 _CACHED_MAX = 256
+
+# Many old roots have the serial number 0.
+warnings.filterwarnings("ignore", "Parsed a serial number which wasn't positive")
 
 Signed = TypeVar("Signed", x509.Certificate, x509.CertificateSigningRequest)
 

@@ -275,9 +275,22 @@ async def test_reissued_or_reimported_issuer_keeps_revocations() -> None:
     await check()
 
 
+@pytest.mark.mode_difference("PKI certificates")
+async def test_last_common_name_is_certified_only_in_vault_mode(vault_mode: bool) -> None:
+    node = await pki()
+    hosts = ("first.example.com", "last.example.com")
+    subject = x509.Name(x509.NameAttribute(x509.NameOID.COMMON_NAME, host) for host in hosts)
+    csr = x509.CertificateSigningRequestBuilder(subject).sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
+    request = {"csr": csr.public_bytes(Encoding.PEM).decode()}
+    signed = parsed(await node.ask("update", "pki/sign/r", request, lenient=True))
+    assert signed.subject.rfc4514_string() == f"CN={hosts[vault_mode]}"
+
+
 async def test_malformed_csr_is_rejected() -> None:
     node, key = await pki(), ec.generate_private_key(ec.SECP256R1())
-    strange = x509.UnrecognizedExtension(x509.SubjectAlternativeName.oid, bytes.fromhex("3002a300"))  # an X.400 address
+    strange = x509.UnrecognizedExtension(
+        x509.SubjectAlternativeName.oid, bytes.fromhex("30038701ff")
+    )  # a short address
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "a.example.com")])
     builder = x509.CertificateSigningRequestBuilder(subject).add_extension(strange, critical=False)
     csr = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()

@@ -45,6 +45,22 @@ async def test_renewal_reuses_key_when_policy_requires() -> None:
     assert (number, second.public_key()) == (2, first.public_key())
 
 
+@pytest.mark.parametrize("is_scheduled", [False, True])
+@pytest.mark.parametrize(("change", "bits"), [({"key_bits": 384}, 384), ({"key_type": "rsa"}, 2048)])
+async def test_key_of_another_type_is_not_reused(change: dict[str, Any], bits: int, is_scheduled: bool) -> None:
+    node = await pki()
+    await node.ask("update", "pki/managed/certificates/web", {**POLICY, "reuse_key": True})
+    await node.ask("update", f"pki/managed/{'policies' if is_scheduled else 'certificates'}/web", change)
+    if is_scheduled:
+        node.time += 300 * DAY_S
+        await work(node)
+    number, second, _ = await kept(node)
+    assert (number, second.public_key().key_size) == (2, bits)
+    assert (await node.ask("read", "pki/managed/keys/web/latest"))["key_bits"] == bits
+    await node.ask("update", "pki/managed/certificates/web", {})
+    assert (await kept(node))[1].public_key() == second.public_key()
+
+
 async def test_failed_renewal_is_reported_and_retried() -> None:
     node = await pki()
     await node.ask("update", "pki/managed/certificates/web", {**POLICY, "issuer": "r"})

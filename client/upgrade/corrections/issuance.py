@@ -1,0 +1,23 @@
+"""Corrections of how CSRs are read and keys are reused."""
+
+from holdfast.client.upgrade.certificate_checks import reused_keys_of_another_type
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="names in CSRs",
+        change="`sign/ROLE` omits a CSR's empty alternative names and those of unsupported types, instead of rejecting"
+        " it. In Vault mode, it certifies the last of several common names or serial numbers, not the first",
+        action="",
+        reason="Vault",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="reused certificate keys",
+        change="`reuse_key` keeps a managed certificate's key only if that has the policy's type and size. The next"
+        " version kept the old key, although the policy reported the new type",
+        action="If clients pin the key, set `key_type` and `key_bits` back before the next renewal",
+        reason="security",
+        check=reused_keys_of_another_type,
+    ),
+)

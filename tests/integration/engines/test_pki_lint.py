@@ -1,0 +1,67 @@
+"""pkilint finds no violation of RFC 5280 or RFC 6960 in certificates, CRLs and OCSP responses."""
+
+import base64
+
+import pytest
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import ocsp
+from support.foreign_x509 import Encoder
+from support.node.pki import WEB, parsed, pki
+
+from holdfast.engines.pki.encoding import pem
+
+pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::ResourceWarning")]  # pkilint leaves its input open
+
+
+@pytest.fixture
+def lint(tmp_path, capsys):
+    from pkilint.bin import lint_crl, lint_ocsp_response, lint_pkix_cert  # noqa: PLC0415  (slow to import)
+
+    commands = {
+        "certificate": (lint_pkix_cert, []),
+        "crl": (lint_crl, ["-t", "CRL", "-p", "PKIX"]),
+        "ocsp": (lint_ocsp_response, []),
+    }
+
+    def findings(kind, content):
+        file = tmp_path / kind
+        file.write_bytes(content if isinstance(content, bytes) else content["certificate"].encode())
+        command, options = commands[kind]
+        capsys.readouterr()
+        count = command.main(["lint", "-s", "ERROR", *options, str(file)])
+        return f"{count}: {capsys.readouterr()}" if count else ""
+
+    return findings
+
+
+@pytest.mark.parametrize("key_type", ["ec", "rsa", "ed25519"])
+async def test_output_has_no_errors(lint, key_type):
+    role = {**WEB, "key_usage": "DigitalSignature", "allowed_uri_sans": "*", "country": "DE", "ou": "R&D"}
+    node = await pki(role, key_type=key_type, common_name="Example Root")
+    urls = ("issuing_certificates", "crl_distribution_points", "ocsp_servers")
+    await node.ask("update", "pki/config/urls", {name: f"http://ca.example.com/{name}" for name in urls})
+    names = {"alt_names": "ops@a.example.com", "ip_sans": "10.0.0.1,::1", "uri_sans": "https://a.example.com/app"}
+    root = await node.ask("read", "pki/cert/ca")
+    leaf = await node.ask("update", "pki/issue/r", {"common_name": "a.example.com", **names})
+    certificates = [root, leaf]
+    for seed in range(4):
+        csr = {"csr": pem(Encoder(seed).csr(), "CERTIFICATE REQUEST")}
+        certificates.append(await node.ask("update", "pki/sign/r", csr))
+    intermediate = {**csr, "common_name": "Example Issuing", "permitted_dns_domains": "example.com"}
+    certificates.append(await node.ask("update", "pki/root/sign-intermediate", intermediate))
+    for certificate in certificates:
+        assert lint("certificate", certificate) == ""
+
+    question = ocsp.OCSPRequestBuilder().add_certificate(parsed(leaf), parsed(root), hashes.SHA256()).build()
+    body = {"request": base64.b64encode(question.public_bytes(Encoding.DER)).decode()}
+    for _ in ("good", "revoked"):
+        assert lint("crl", await node.ask("read", "pki/cert/crl")) == ""
+        response = (await node.respond("update", "pki/ocsp", body)).raw.body
+        assert ocsp.load_der_ocsp_response(response).serial_number == parsed(leaf).serial_number
+        assert lint("ocsp", response) == ""
+        await node.ask("update", "pki/revoke", {"serial_number": leaf["serial_number"]})
+
+
+def test_linter_reports_foreign_encodings(lint):
+    assert any(lint("certificate", Encoder(seed).ca()) for seed in range(5))
