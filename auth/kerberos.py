@@ -186,6 +186,8 @@ class KerberosMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Remove expired entries from the replay cache."""
+        if not context.may_purge:
+            return False
         names = await view.list("used", limit=_PAGE)
         ended = [name for name in names if int(name.partition("-")[0]) < context.now.timestamp()]
         for name in ended:

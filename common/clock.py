@@ -1,4 +1,4 @@
-"""The clock with which the client and the node measure ages."""
+"""The clock with which the client and the node measure ages, and the test for a time from a wrong clock."""
 
 from __future__ import annotations
 
@@ -6,6 +6,14 @@ import sys
 import time
 
 _BOOTTIME: int | None = getattr(time, "CLOCK_MONOTONIC" if sys.platform == "darwin" else "CLOCK_BOOTTIME", None)
+
+AHEAD_S_MIN = 60.0
+"""A stored time that is less far ahead is ordinary skew, which a schedule waits out."""
+
+
+def is_ahead(stored_s: float, latest_s: float) -> bool:
+    """Return whether a stored Unix time is later than it can be, so that a clock was wrong then or is wrong now."""
+    return stored_s > latest_s + AHEAD_S_MIN
 
 
 def elapsed_s() -> float:

@@ -94,11 +94,11 @@ class ApproleMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the expired secret IDs, and those of deleted roles, in one page. Returns whether more pages remain."""
-        return (await tidy(view, context.now, context.attempt))[1]
+        return context.may_purge and (await tidy(view, context.now, context.attempt))[1]
 
     async def periodic_local(self, context: PeriodicContext, view: StorageView) -> bool:
         """Do the same on a performance secondary, for its local secret IDs."""
-        return (await tidy_local(view, context.now, context.attempt))[1]
+        return context.may_purge and (await tidy_local(view, context.now, context.attempt))[1]
 
     def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
         """Report policies that no login can get."""

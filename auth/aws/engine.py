@@ -29,6 +29,7 @@ from holdfast.auth.aws.role import Role, check_role, exact_arns
 from holdfast.auth.common.rejections import LoginRejected, LoginUnverifiable, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.common import insecure
+from holdfast.common.clock import is_ahead
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.destinations import url_address
 from holdfast.core.outbound.fallbacks import Fallback
@@ -233,8 +234,11 @@ class AwsMethod:
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced, and tidy one page of the identity access list."""
         await ROTATION.delete_retired(context, view)
-        if self._swept or context.now.timestamp() >= self._next_sweep:
-            self._next_sweep = context.now.timestamp() + _SWEEP_PERIOD_S
+        if not context.may_purge:
+            return False
+        now = context.now.timestamp()
+        if self._swept or now >= self._next_sweep or is_ahead(self._next_sweep, now + _SWEEP_PERIOD_S):
+            self._next_sweep = now + _SWEEP_PERIOD_S
             self._swept = await tidy.sweep(context, view, self._swept)
         return bool(self._swept)
 

@@ -34,6 +34,7 @@ from holdfast.auth.cert.revocation import (
 )
 from holdfast.auth.common.http_client import BYTES_MAX, check_http_url
 from holdfast.auth.common.records import Records, RecordWithWarnings
+from holdfast.common.clock import is_ahead
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.threads import run_in_thread
@@ -197,7 +198,7 @@ async def fetch_next(
         if listed is None or not listed.url:
             continue
         is_overdue = 0 < listed.next_update <= now
-        if now - listed.fetched >= (FETCH_S / 60 if is_overdue else FETCH_S):
+        if is_ahead(listed.fetched, now) or now - listed.fetched >= (FETCH_S / 60 if is_overdue else FETCH_S):
             due.append((name, listed))
     for name, listed in sorted(due, key=lambda one: -one[1].fetched):
         if await context.attempt(f"crls/{name}", refresh, name, listed):

@@ -15,6 +15,7 @@ from holdfast.cluster.seal.reencryption import Reencryption, ReencryptionPass
 from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.usage import BLOCK, EncryptionCount, count_was_rolled_back, load_replication_state, promoted
+from holdfast.common.clock import is_ahead
 from holdfast.proto.errors import Corruption, Unavailable
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.key_wrapping import public_key
@@ -153,7 +154,8 @@ class KeyManager:
         if reserved + self._block > policy.effective_max_encryptions:
             return "count"
         age_ms, interval_s = self._runtime.now_ms() - term.installed_ms, policy.effective_interval_s
-        return "age" if interval_s and term.installed_ms and age_ms > interval_s * 1000 else ""
+        has_unknown_age = is_ahead(term.installed_ms / 1000, self._runtime.wall_clock())
+        return "age" if interval_s and term.installed_ms and (has_unknown_age or age_ms > interval_s * 1000) else ""
 
 
 def _pause_s(rewritten: int | None, policy: KeyPolicy) -> float:

@@ -24,6 +24,8 @@ import structlog
 
 from holdfast.cluster.raft.consensus import Applied, Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.clock import is_ahead
+from holdfast.core.background import schedule_review
 from holdfast.core.background.item_failures import WHOLE_STEP, ItemFailures, StepItems
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.sorted_folders import SortedFolders
@@ -86,6 +88,9 @@ class _Task(NamedTuple):
 class _Schedule:
     due_s: float
     failures: int = 0
+    review_due_s: float = float("-inf")
+    review_after: str | None = None
+    """The position of the running review."""
 
 
 class PeriodicWork:
@@ -133,6 +138,7 @@ class PeriodicWork:
         self._due = FairQueue[tuple[str, Tenant]](RUNNING_MAX)
         """The mounts that scans have found due, by UUID. A scan costs much more than most steps."""
         self._next_scan_s = 0.0
+        self._latest_time_s = 0.0
         self._failures = ItemFailures(runtime.monotonic)
         self._running: dict[str, asyncio.Task[None]] = {}
         self._limit = Limit("periodic_work", RUNNING_MAX, self._running.__len__, self._due.__len__, self._due.consumers)
@@ -168,6 +174,7 @@ class PeriodicWork:
         txn = Transaction(self._consensus, self._barrier())
         if not await checked_job(txn, is_activated(txn), self._runtime.on_inconsistent):
             return False  # Vault or the original cluster may still be running the same rotations
+        self._review_if_time_stepped_back()
         await self._update_tasks()
         await self._failures.publish(self._consensus, txn, self._locate)
         due = await self._next()
@@ -177,6 +184,13 @@ class PeriodicWork:
         if step := self._step_function(due.mount):  # it may have been queued while this cluster was the primary
             await self._start(due, step, wait_s)
         return True
+
+    def _review_if_time_stepped_back(self) -> None:
+        now_s = self._runtime.wall_clock()
+        if is_ahead(self._latest_time_s, now_s):
+            for schedule in self._schedules.values():
+                schedule.review_due_s = float("-inf")
+        self._latest_time_s = now_s
 
     def _locate(self, uuid: str) -> str | None:
         task = self._tasks.get(uuid)
@@ -275,13 +289,16 @@ class PeriodicWork:
     async def _run_with_backoff(self, task: _Task, step: PeriodicStep) -> None:
         mount = task.mount
         schedule = self._schedules.setdefault(mount.uuid, _Schedule(0))
+        if self._runtime.monotonic() >= schedule.review_due_s:
+            schedule.review_due_s = self._runtime.monotonic() + schedule_review.EVERY_S
+            schedule.review_after = ""
         period_s = PERIOD_S_MIN
         items = None
         try:
             period_s = max(PERIOD_S_MIN, float(self._working[mount.kind, mount.type].period_s()))
             pauses_s = [period_s]
             items = StepItems(failures=self._failures, uuid=mount.uuid, engine=mount.type, period_s=period_s)
-            more = await self._run_step(step, *task, items=items, wake_in=pauses_s.append)
+            more = await self._run_step(step, *task, items=items, schedule=schedule, wake_in=pauses_s.append)
         except (Fatal, asyncio.CancelledError):
             raise
         except Exception as error:  # noqa: BLE001  (a plug-in may raise anything)
@@ -308,11 +325,13 @@ class PeriodicWork:
         mount: Mount,
         *,
         items: StepItems,
+        schedule: _Schedule,
         wake_in: Callable[[float], None],
     ) -> bool:
         """Run and commit one step of a task. Return whether it has more work."""
         txn = self._folders.transaction(self._barrier())
         effects = items.effects
+        review = schedule_review.ScheduleReview(schedule.review_after)
 
         def extend_timeout(seconds: float) -> AbstractContextManager[None]:
             timeout.reschedule(asyncio.get_running_loop().time() + seconds + PERIODIC_CALL_S)
@@ -321,6 +340,8 @@ class PeriodicWork:
         jobs = Jobs(self._workers, Tenant(scope.path, mount_path))
         context = PeriodicContext(
             now=self._runtime.now(),
+            may_purge=self._runtime.may_purge(),
+            review=partial(review.run, txn),
             random_bytes=self._runtime.random_bytes,
             options=mount.options,
             compute=jobs,
@@ -338,10 +359,13 @@ class PeriodicWork:
             with calling_for(mount.uuid, Tenant(scope.path, mount_path), PERIODIC_CALL_S):
                 more = bool(await checked_job(txn, work, self._runtime.on_inconsistent))
         if not txn.writes:
+            schedule.review_after = review.after
             return more
         if (await _table(txn, scope)).mounts.get(mount_path) != mount:  # also makes the table a precondition
             return True
         outcome = await self._consensus.propose(txn.batch(), timeout_s=_TIMEOUT_S)
+        if isinstance(outcome, Applied):
+            schedule.review_after = review.after
         if isinstance(outcome, Applied) and self._event is not None:
             for name, path in effects:
                 self._event("periodic_effect", effect=name, namespace=scope.path, path=path)

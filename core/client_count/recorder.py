@@ -48,10 +48,12 @@ class ClientRecorder:
 
     async def turn(self) -> float:
         """Delete some obsolete records on the leader, and return the pause before the next turn."""
+        now = self._runtime.now()
         if not self._consensus.leader_term():
             return IDLE_S
         txn = Transaction(self._consensus, self._barrier())
-        await checked(txn, delete_obsolete(txn, self._runtime.now()), self._runtime.on_inconsistent)
+        deletion = delete_obsolete(txn, now, may_purge=self._runtime.may_purge())
+        await checked(txn, deletion, self._runtime.on_inconsistent)
         await self._commit(txn)
         return BUSY_S if txn.writes else IDLE_S
 

@@ -56,11 +56,19 @@ async def run_directly(_path: str, work: Callable[[*Arguments], Awaitable[T]], /
     return await work(*args)
 
 
+Review = Callable[[StorageView, str, Callable[[str], Awaitable[bool]]], Awaitable[bool]]
+
+
+async def _no_review(*_arguments: object) -> bool:
+    """Implement `PeriodicContext.review` for a context whose clock was always right."""
+    return False
+
+
 @dataclass(frozen=True)
 class PeriodicContext:
     """The context of a periodic task.
 
-    now: the leader's clock, in UTC.
+    now: the cluster's time, in UTC.
     random_bytes: a cryptographically secure source.
     options: the mount's options.
     compute: runs expensive work in a thread. It memoizes nothing, because a step serves several objects.
@@ -72,6 +80,10 @@ class PeriodicContext:
     wake_in: asks for the next step after this many seconds, if that is sooner than the period.
     attempt: runs the work on one object.
     generate: runs a function with a random result in a thread, such as key generation.
+    may_purge: False while `now` is in doubt. The task must then destroy nothing because of its age.
+    review: takes the view, the folder of the task's one index of deadlines, and a function that corrects an entry and
+        returns whether it did. It passes a page of entries to that function, and returns whether more work is ready.
+        All entries are passed after an election, after the time has stepped back, and once a day.
     """
 
     now: datetime
@@ -86,6 +98,8 @@ class PeriodicContext:
     wake_in: Callable[[float], None] = lambda _seconds: None
     attempt: Attempt = run_directly
     generate: Generate = inline
+    may_purge: bool = True
+    review: Review = _no_review
 
 
 class Periodic(Protocol):

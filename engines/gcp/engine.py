@@ -31,7 +31,7 @@ from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
-from holdfast.core.plugin.helpers.due_index import DUE, do_first_due
+from holdfast.core.plugin.helpers.due_index import DUE, do_first_due, review_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.pending_deletions import PendingDeletions
@@ -60,6 +60,7 @@ from holdfast.engines.gcp.records import (
     PendingConfig,
     PendingDeletion,
     cancel_deletion,
+    correct_times,
     load_config,
     schedule_deletion,
 )
@@ -317,4 +318,5 @@ class GcpEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next scheduled deletion that is due."""
-        return await do_first_due(context, view, {DOOMED: self._cleanup.run_step})
+        worked = await do_first_due(context, view, {DOOMED: self._cleanup.run_step})
+        return worked or await review_due(context, view, {DOOMED: correct_times})

@@ -16,10 +16,11 @@ from typing import Annotated
 
 import msgspec
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import Duration, StorageView, Text
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
-from holdfast.core.plugin.helpers.due_index import due_at
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, due_at
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ENDPOINT, ApiContext
 from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials
@@ -131,6 +132,18 @@ def schedule_deletion(view: StorageView, name: str, doomed: PendingDeletion, at:
     save(view, f"{DOOMED}/{name}", doomed)
     view.put(due, b"")
     return due
+
+
+async def correct_times(view: StorageView, name: str, now: float) -> float:
+    """Implement `due_index.Correct` for a deletion."""
+    latest = now + CONSISTENT_AFTER_S
+    deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
+    if deletion is not None and is_ahead(max(deletion.search_until, deletion.writing_until), latest + AGAIN_S):
+        corrected = msgspec.structs.replace(
+            deletion, search_until=min(deletion.search_until, latest), writing_until=min(deletion.writing_until, latest)
+        )
+        save(view, f"{DOOMED}/{name}", corrected)
+    return latest
 
 
 def cancel_deletion(view: StorageView, name: str, due: str) -> None:

@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import parameters, response, updated
@@ -175,11 +176,14 @@ async def run_tidy_step(context: PeriodicContext, view: StorageView) -> bool:
     """Run one step of the tidy operation, starting auto-tidy if it is due. Return whether work remains."""
     latest, automatic = await records.find(view, "tidy", TidyOperation), (await records.load_settings(view)).tidy
     if latest is None or latest.finished:
-        due = (latest.started if latest else 0) + automatic.interval_s
+        started = latest.started if latest else 0
+        due = 0 if is_ahead(started, context.now.timestamp()) else started + automatic.interval_s
         new_operation = _new_operation(automatic, context.now, vault_mode=context.vault_mode)
         if not (automatic.enabled and new_operation.left) or context.now.timestamp() < due:
             return False
         latest = new_operation
+    if latest.requested.enabled and not context.may_purge:  # only auto-tidy sets `enabled`
+        return False
     changed = await _STAGES[latest.left[0]](latest, context, view)
     if not changed.after:  # the stage is complete
         changed = msgspec.structs.replace(changed, left=changed.left[1:])

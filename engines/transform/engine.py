@@ -243,6 +243,8 @@ class TransformEngine:
                     break
             if removed:
                 return True
+        if not context.may_purge:
+            return False
         due = await first_due(view, context.now.timestamp())
         if due is None:
             return False

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import structlog
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, Subject
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.backfill import backfill
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, destroy_leftover
 from holdfast.core.plugin.helpers.due_index import read_error
-from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, entry_at
+from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, entry_at, review_entries
 from holdfast.core.plugin.helpers.rotation_periods import NOTIFY
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import hsm, store
@@ -51,7 +52,7 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
     async def handle(entry: str, name: str) -> bool:
         nonlocal has_rotated_rsa
         key = await store.find(view, name)
-        due = None if key is None else key.rotates_at
+        due = _due(key, context.now)
         if correct_entry(view, entry, due):
             return True
         if key is None or due is None or due > context.now:
@@ -80,6 +81,9 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
             context.audit(ROTATE, {"name": name})
         return True
 
+    async def find_due(name: str) -> datetime | None:
+        return _due(await store.find(view, name), context.now)
+
     handled = 0
     async for entry, name in due_entries(view, store.DUE, context.now):
         handled += bool(await context.attempt(f"keys/{name}", handle, entry, name))
@@ -92,7 +96,18 @@ async def rotate_due(module: Hsm, planned: dict[str, bytes], context: PeriodicCo
             return True
         if name in hsm_errors:
             await _record_error(view, name, key, hsm_errors[name])
-    return await destroy_leftover(module, context, view) or await _review_schedules(view)
+    return (
+        await destroy_leftover(module, context, view)
+        or await _review_schedules(view)
+        or await review_entries(context, view, store.DUE, find_due)
+    )
+
+
+def _due(key: Key | None, now: datetime) -> datetime | None:
+    """Return when to rotate a key. A version from the future has an unknown age, so it is replaced now."""
+    if key is None or key.rotates_at is None:
+        return None
+    return now if is_ahead(key.versions[key.latest].created.timestamp(), now.timestamp()) else key.rotates_at
 
 
 async def _review_schedules(view: StorageView) -> bool:

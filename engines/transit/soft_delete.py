@@ -16,7 +16,7 @@ from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.effects import Check, Effect
 from holdfast.core.plugin.helpers.crypto.key_attributes import unix_s
 from holdfast.core.plugin.helpers.hour_index import due_entries, entry_at
-from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
+from holdfast.core.plugin.helpers.soft_delete import check_recoverable, check_unprotected, rules
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.transit import effects, store
@@ -131,6 +131,7 @@ async def recover(ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data=await describe_with_rules(view, name, merged, merged.latest))
     if await store.find(view, name) is not None:
         raise AlreadyExists(f"another key with this name exists: {REPAIR}")
+    check_recoverable(deleted.purged, ctx.now)
     _delete_records(view, name, deleted)
     await store.reinstate(view, name, deleted.key, {})
     return Response(data=await describe_with_rules(view, name, deleted.key, deleted.key.latest))
@@ -176,6 +177,8 @@ async def purge(ctx: HandlerContext, view: StorageView) -> Response:
 
 async def purge_overdue(context: PeriodicContext, view: StorageView) -> bool:
     """Purge keys whose recovery window has ended. Return whether more may be due."""
+    if not context.may_purge:
+        return False
 
     async def purge_key(name: str) -> bool:
         deleted = await _find(view, name)

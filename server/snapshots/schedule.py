@@ -28,6 +28,7 @@ from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.snapshot.distribution import BYTES_PER_S
 from holdfast.cluster.snapshot.restore import read_head
 from holdfast.cluster.snapshot.save import Pacer, SnapshotMaker
+from holdfast.common.clock import is_ahead
 from holdfast.proto.errors import Corruption, Fatal, HoldfastError, NoSpace, Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata, SnapshotReader
 from holdfast.server.snapshots.s3 import S3Target
@@ -90,6 +91,8 @@ class SnapshotSchedule:
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="snapshots")
         self._leads = False
         self._newest_s: float | None = None
+        self._reported_s = 0.0
+        """The latest time in the gauges."""
         self._not_before_s = 0.0
         self._backoff_s = 0.0
 
@@ -136,6 +139,7 @@ class SnapshotSchedule:
 
     async def step(self) -> float:
         """Save a snapshot if one is due. This is a LeaderLoop step."""
+        self._forget_future_times()
         leads = bool(self._consensus.leader_term()) and not self._seal.sealed and not self._in_drill()
         led, self._leads = self._leads, leads
         if not self._leads:
@@ -161,12 +165,19 @@ class SnapshotSchedule:
             raise
         return LOOK_S
 
+    def _forget_future_times(self) -> None:
+        """After the time has stepped back, drop what would stall the schedule or, on any node, silence its alert."""
+        if is_ahead(self._reported_s, self._runtime.wall_clock()):
+            self._reported_s = 0.0
+            self._newest_s = None
+            self._metrics.clear_snapshot_times()
+
     async def _due(self) -> bool:
         now_s = self._runtime.wall_clock()
         if self._newest_s is None:
-            stored = await self._own()
-            # Treat a future timestamp (clock skew, or a clock that was set back) as now.
+            stored = [one for one in await self._own() if not is_ahead(one.created_s, now_s)]
             self._newest_s = min(stored[0].created_s, now_s) if stored else float("-inf")
+            self._reported_s = max(self._reported_s, self._newest_s)
             self._metrics.snapshot_found.set(max(0.0, self._newest_s))
         return now_s >= self._newest_s + self.settings.interval_s
 
@@ -200,11 +211,12 @@ class SnapshotSchedule:
         finally:
             await self._work(lambda: shutil.rmtree(self._folder, ignore_errors=True))
         self._newest_s = self._runtime.wall_clock()
+        self._reported_s = max(self._reported_s, self._newest_s)
         self._metrics.scheduled_snapshot_saved(
             at_s=self._newest_s, size=size, seconds=self._runtime.monotonic() - began_s, index=metadata.index
         )
         _log.info("scheduled_snapshot_saved", name=name, size_bytes=size, index=metadata.index)
-        await self._remove_old()
+        await self._remove_old(name)
 
     def _empty_folder(self) -> None:
         shutil.rmtree(self._folder, ignore_errors=True)
@@ -260,11 +272,15 @@ class SnapshotSchedule:
         finally:
             await self._work(store.close)
 
-    async def _remove_old(self) -> None:
+    async def _remove_old(self, just_saved: str) -> None:
         settings = self.settings
         stored = await self._own()
-        old = outdated(stored, keep=settings.keep, keep_for_s=settings.keep_for_s, now_s=self._runtime.wall_clock())
-        for one in old:
+        now_s = self._runtime.wall_clock()
+        if not self._runtime.may_purge():
+            return
+        for one in outdated(stored, keep=settings.keep, keep_for_s=settings.keep_for_s, now_s=now_s):
+            if one.name == just_saved:
+                continue
             await self._work(lambda one=one: self._target.remove(one.name))  # type: ignore[misc]
             _log.info("scheduled_snapshot_removed", name=one.name)
 

@@ -109,10 +109,14 @@ def history_of(stored: Sequence[Stored], copy_id: str) -> list[Stored]:
 
 
 def outdated(stored: Sequence[Stored], *, keep: int, keep_for_s: float | None, now_s: float) -> list[Stored]:
-    """Return the snapshots to delete from a list sorted newest first. The newest is always retained."""
+    """Return the snapshots to delete from a list sorted newest first. The newest is always retained.
+
+    Those with a future date are neither counted nor deleted, because the wrong clock may be the present one.
+    """
+    past = [snapshot for snapshot in stored if snapshot.created_s <= now_s]
     return [
         snapshot
-        for position, snapshot in enumerate(stored)
+        for position, snapshot in enumerate(past)
         if position > 0 and (position >= keep or (keep_for_s is not None and now_s - snapshot.created_s > keep_for_s))
     ]
 

@@ -292,6 +292,11 @@ class Metrics:
         """Count a proposal."""
         self._proposals.call_done("", outcome, seconds)
 
+    def clear_snapshot_times(self) -> None:
+        """Reset the times of the last scheduled snapshot, as after a restart."""
+        self._snapshot_success.set(0)
+        self.snapshot_found.set(0)
+
     def scheduled_snapshot_saved(self, *, at_s: float, size: int, seconds: float, index: int) -> None:
         """Record a scheduled snapshot that was saved and verified."""
         self._snapshot_success.set(at_s)

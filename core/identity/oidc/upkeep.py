@@ -6,6 +6,9 @@ import asyncio
 from collections.abc import Callable
 from datetime import datetime, timedelta
 
+import msgspec
+
+from holdfast.common.clock import is_ahead
 from holdfast.core.identity.oidc import retention, signing
 from holdfast.core.identity.oidc.provider import CODE_S, codes_prefix
 from holdfast.core.identity.oidc.records import Code, Store, decode
@@ -31,7 +34,9 @@ async def tidy(
     ttls = None
     for name in await all_names(store.view, "key") if shared else ():
         key = await store.key(name)
-        if key is not None and now >= key.rotated + timedelta(seconds=key.rotation_s):
+        if key is not None and is_ahead(key.rotated.timestamp(), now.timestamp()):
+            store.put(f"key/{name}", msgspec.structs.replace(key, rotated=now))
+        elif key is not None and now >= key.rotated + timedelta(seconds=key.rotation_s):
             if ttls is None:
                 ttls = await retention.find_longest_ttls(store)
             until = retention.published_until(key, ttls.get(name, 0), now)

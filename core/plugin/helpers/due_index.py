@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping
 
 import structlog
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.names import sorted_names
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -19,6 +20,12 @@ DUE, SLOT_S = "due", 10
 
 AGAIN_S = 60
 """The delay before failed work is retried, in seconds."""
+
+DELAY_S_MAX = 600
+"""The longest delay of a retry or a follow-up, in seconds."""
+
+Correct = Callable[[StorageView, str, float], Awaitable[float]]
+"""Takes a record's name and the time. Corrects the record's future times, and returns when it is due, or 0."""
 
 Step = Callable[[PeriodicContext, StorageView, str], Awaitable[None]]
 """Processes the record with this name."""
@@ -93,6 +100,30 @@ async def do_due(
     view.delete(path)
     if not await context.attempt(f"{folder}/{name}", process):
         view.put(due_at(context.now.timestamp() + AGAIN_S, folder, name), b"")
+
+
+async def review_due(context: PeriodicContext, view: StorageView, schedules: Mapping[str, Correct]) -> bool:
+    """Bring forward the entries that a fast clock has set, and return whether more work is ready.
+
+    schedules: the folders whose records have a schedule. The entries of the others are retries and follow-ups.
+    """
+    now = context.now.timestamp()
+
+    async def correct(entry: str) -> bool:
+        slot, _, record = entry.partition("/")
+        folder, _, name = record.partition(":")
+        scheduled = (int(slot) - 1) * SLOT_S
+        if not is_ahead(scheduled, now):
+            return False
+        due = await schedules[folder](view, name, now) if folder in schedules else now + DELAY_S_MAX
+        if not is_ahead(scheduled, due):
+            return False
+        if (content := await view.get(f"{DUE}/{entry}")) is not None:
+            view.delete(f"{DUE}/{entry}")
+            view.put(due_at(due, folder, name), content)
+        return True
+
+    return await context.review(view, DUE, correct)
 
 
 async def succeeds(

@@ -5,11 +5,12 @@ The object's own record decides when it is due. An entry in another hour is move
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime
 
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.names import scan, sorted_names
+from holdfast.core.plugin.periodic import PeriodicContext
 
 
 def entry_at(folder: str, moment: datetime, name: str) -> str:
@@ -36,3 +37,18 @@ def correct_entry(view: StorageView, entry: str, due: datetime | None) -> bool:
     if correct is not None:
         view.put(correct, b"")
     return True
+
+
+async def review_entries(
+    context: PeriodicContext, view: StorageView, folder: str, find_due: Callable[[str], Awaitable[datetime | None]]
+) -> bool:
+    """Bring forward the entries of objects that are due although their hour is not. Return whether work is ready."""
+
+    async def correct(entry: str) -> bool:
+        hour, _, name = entry.partition("/")
+        if int(hour) * 3600 <= context.now.timestamp():
+            return False
+        due = await find_due(name)
+        return due is not None and due <= context.now and correct_entry(view, f"{folder}/{entry}", due)
+
+    return await context.review(view, folder, correct)

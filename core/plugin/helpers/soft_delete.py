@@ -95,3 +95,12 @@ RULES_PATH = PathSpec(
     "The number of days for which a soft-deleted object can be recovered.",
 )
 """The configuration path for engines with soft delete."""
+
+
+def check_recoverable(purged: datetime | None, now: datetime) -> None:
+    """Raise FailedPrecondition after the recovery window, because a purge that is held must not extend it."""
+    if purged is not None and purged <= now:
+        raise FailedPrecondition(
+            "the recovery window has ended, and only the purge is outstanding: if the cluster's time is wrong, correct"
+            " the clocks and try again"
+        )

@@ -16,12 +16,13 @@ from typing import Any, NamedTuple
 import msgspec
 import structlog
 
+from holdfast.common.clock import is_ahead
 from holdfast.common.json_codec import encode
 from holdfast.core.outbound.caller import in_lane
 from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.helpers.credentials import intents
 from holdfast.core.plugin.helpers.destination_turns import do_next_due
-from holdfast.core.plugin.helpers.due_index import due_at
+from holdfast.core.plugin.helpers.due_index import due_at, review_due
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
@@ -68,7 +69,21 @@ class Services(NamedTuple):
 
 async def rotate_due(context: PeriodicContext, view: StorageView, services: Services) -> bool:
     """Advance the next due rotation. Return whether a rotation was due."""
-    return await do_next_due(context, view, {FOLDER: partial(_advance, services)}, _find_rotator_name)
+    worked = await do_next_due(context, view, {FOLDER: partial(_advance, services)}, _find_rotator_name)
+    return worked or await review_due(context, view, {FOLDER: _correct_times})
+
+
+async def _correct_times(view: StorageView, secret_id: str, now: float) -> float:
+    """Implement `due_index.Correct`. A last rotation in the future counts as now, so rotation windows hold."""
+    rotation = await find(view, f"{FOLDER}/{secret_id}", Rotation)
+    if rotation is None:
+        return 0
+    corrected = msgspec.structs.replace(rotation, since=min(rotation.since, now), rotated=min(rotation.rotated, now))
+    due = now + PAUSE_S_MAX if rotation.version_id or rotation.tries else corrected.next(now)
+    if not due or not is_ahead(rotation.due, due):
+        return rotation.due
+    save_rotation(view, secret_id, rotation, msgspec.structs.replace(corrected, due=due))
+    return due
 
 
 async def _find_rotator_name(view: StorageView, folder: str, secret_id: str) -> str:

@@ -166,7 +166,7 @@ async def run_acme_step(context: PeriodicContext, view: StorageView) -> bool:
     async for name in scan(view, "acme/checks"):
         if await context.attempt(f"acme/checks/{name}", _validate_abandoned, view, name, context.now.timestamp()):
             return True
-    return await _delete_expired(context, view)
+    return context.may_purge and await _delete_expired(context, view)
 
 
 async def _validate_abandoned(view: StorageView, name: str, now_s: float) -> bool:

@@ -13,7 +13,7 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
     decrypt_backup,
     encrypt_backup,
 )
-from holdfast.core.plugin.helpers.soft_delete import rules
+from holdfast.core.plugin.helpers.soft_delete import check_recoverable, rules
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.managed.derived_policy import find_missing_names
 from holdfast.engines.pki.managed.fields import certificate_to_response
@@ -64,6 +64,7 @@ async def read(ctx: HandlerContext, view: StorageView) -> Response:
 async def recover(ctx: HandlerContext, view: StorageView) -> Response:
     """Recover a soft-deleted certificate."""
     name, before = ctx.fields["name"], await _load(ctx, view)
+    check_recoverable(before.purged, ctx.now)
     managed = msgspec.structs.replace(before, deleted=None, purged=None, protected=False)
     await store.save(view, name, before, managed)
     return Response(data=certificate_to_response(name, managed, await rules(view)))

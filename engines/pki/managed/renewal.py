@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 import msgspec
 import structlog
 from cryptography import x509
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of, mark_for_destruction
-from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries
+from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, review_entries
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import effects
 from holdfast.engines.pki.encoding import serial_key
@@ -29,22 +32,42 @@ async def run_renewal_step(hsm: Hsm, planned: dict[str, bytes], context: Periodi
 
     async def handle(entry: str, name: str) -> bool:
         managed = await store.find(view, name)
-        due = None if managed is None else managed.due
+        due = _due(managed, context.now)
         if correct_entry(view, entry, due):
             return True
         if managed is None or due is None or due > context.now:
             return False
         if managed.purged is not None:
+            if not context.may_purge:
+                return False
             await store.remove(view, name, managed)
             context.audit(effects.PURGE, {"name": name})
         elif not await store.move_versions(view, name, managed):
             await _renew(hsm, planned, context, view, name, managed)
         return True
 
+    async def find_due(name: str) -> datetime | None:
+        return _due(await store.find(view, name), context.now)
+
     async for entry, name in due_entries(view, store.DUE, context.now):
         if await context.attempt(f"managed/certificates/{name}", handle, entry, name):
             return True
-    return False
+    return await review_entries(context, view, store.DUE, find_due)
+
+
+def _due(managed: ManagedCertificate | None, now: datetime) -> datetime | None:
+    """Return when to renew or purge a certificate. A renewal does not wait for a time that a fast clock has set."""
+    if managed is None or managed.due is None:
+        return None
+    if managed.purged is not None:
+        return managed.due
+    if managed.again_at is not None:
+        return now if is_ahead(managed.again_at.timestamp(), (now + RETRY_DELAY).timestamp()) else managed.due
+    return now if _is_from_future(managed, now) else managed.due
+
+
+def _is_from_future(managed: ManagedCertificate, now: datetime) -> bool:
+    return managed.current.is_issued and is_ahead(managed.current.created.timestamp(), now.timestamp())
 
 
 async def _renew(
@@ -80,7 +103,7 @@ async def _renew(
             reused = await store.key_of(view, before, before.latest) if before.reuses_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
             version = await issue_version(ctx, view, managed, private, current.tags)
-        if version.not_after <= current.not_after:
+        if version.not_after <= current.not_after and not _is_from_future(before, context.now):
             # Nobody receives this certificate, so hourly retries must not fill the mount with them.
             view.delete(f"certs/{serial_key(x509.load_der_x509_certificate(version.certificate).serial_number)}")
             if version.hsm and version.hsm not in before.hsm_keys:

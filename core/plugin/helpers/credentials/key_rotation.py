@@ -17,6 +17,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 import structlog
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
 from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
@@ -151,6 +152,9 @@ class KeyRotation(Generic[C]):
 
     async def _delete_retired(self, context: PeriodicContext, view: StorageView) -> None:
         retired = await find(view, _PATH, _Retired)
+        latest = context.now.timestamp() + PROPAGATION_S
+        if retired is not None and is_ahead(retired.due, latest):
+            save(view, _PATH, msgspec.structs.replace(retired, due=latest))
         if retired is None or context.now.timestamp() < retired.due:
             return
         try:

@@ -15,12 +15,13 @@ from typing import Any, Generic, Protocol, Self, TypeVar
 import msgspec
 import structlog
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.helpers.credentials import intents, schedule
-from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, list_upcoming, succeeds
+from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, list_upcoming, review_due, succeeds
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import (
@@ -175,10 +176,32 @@ class Rotation(Generic[R, S]):
         save(view, f"{self.folder}/{name}", after)
         view.put(due_at(after.due, self.folder, name), b"")
 
+    async def _correct_times(self, view: StorageView, name: str, now: float) -> float:
+        """Implement `due_index.Correct`. A last rotation in the future counts as now, so rotation windows hold."""
+        role = await find(view, f"{self.folder}/{name}", self.kind)
+        if role is None:
+            return 0
+        corrected = msgspec.structs.replace(
+            role,
+            rotated=min(role.rotated, now),
+            intended=min(role.intended, now),
+            reapply_at=min(role.reapply_at, now + LATE_S),
+        )
+        due = schedule.change_at(corrected, now)
+        if role.next_password or role.tries:
+            due = now + PAUSE_S_MAX
+        elif corrected.reapply_at:
+            due = min(due, corrected.reapply_at)
+        if not is_ahead(role.due, due):
+            return role.due
+        self._store(view, name, role, msgspec.structs.replace(corrected, due=due))
+        return due
+
     async def expedite(self, context: PeriodicContext, view: StorageView) -> bool:
         """Make rotations due whose time has come before their slot, and return whether there were any.
 
         Clients read again when `ttl` ends, and wait for the new password for less than a slot and a period.
+        This also reviews the mount's index, for slots that a fast clock has set.
         """
         now = context.now.timestamp()
 
@@ -196,7 +219,7 @@ class Rotation(Generic[R, S]):
         names = await list_upcoming(view, now, self.folder, EXPEDITED_MAX)
         # Not under the role's own path, where a success would clear the failure of its rotation.
         expedited = [await context.attempt(f"upcoming/{self.folder}/{name}", expedite_role, name) for name in names]
-        return any(expedited)
+        return any(expedited) or await review_due(context, view, {self.folder: self._correct_times})
 
     async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:
         """Run the next due step of an account's password rotation: store a new password, or set it externally.
