@@ -222,8 +222,7 @@ class Cluster:
             data_dir=str(self.folder),
             api=ApiConfig(bind=address, advertise=address, tls=tls),
             cluster=ClusterConfig(bind=address, advertise=address, tls=tls, initial_members=members),
-            seal=SealSettings(seal_on_quorum_loss=False),
-            **self.settings,
+            **{"seal": SealSettings(seal_on_quorum_loss=False)} | self.settings,
         )
         clock, rng = asyncio.get_running_loop().time, random.Random(self._rng.random())
         runtime = Runtime(clock, lambda: _UNIX_TIME_S + clock() + self.clock_error_s, rng.randbytes, rng)
