@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-replication simulate-mistakes simulate-races simulate-stalls simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -148,6 +148,10 @@ simulate-mistakes: dev ## run SEEDS=1000 simulations of an operator who sends an
 
 simulate-races: dev ## run SEEDS=1000 simulations in which a write commits between two reads of a handler (SEEDS=17:17 replays seed 17)
 	@$(SIMULATE_REPLICATION) --scenario races $(SEEDS)
+
+simulate-stalls: SEEDS = 200
+simulate-stalls: dev ## run SEEDS=200 simulations of disk stalls, CPU starvation and clock steps, which must need no operator
+	@$(SIMULATE_REPLICATION) --scenario stalls $(SEEDS)
 
 simulate-credentials: SEEDS = 200
 simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rotations against real PostgreSQL, Valkey and LDAP servers

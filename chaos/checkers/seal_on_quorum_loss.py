@@ -17,8 +17,7 @@ SLACK_S = 5.0
 class SealsInTime:
     """Checks that no node stays unsealed without a known leader for longer than the grace period.
 
-    A node that knows no leader has no contact with a quorum: a leader without a quorum steps down immediately, and a
-    candidate with a quorum is elected.
+    Use it only with complete partitions and working disks, where a node that knows no leader also reaches no majority.
 
     grace_s: `seal.quorum_loss_grace`, in real seconds.
     """

@@ -94,6 +94,13 @@ static void pause_ms(uint32_t ms) {
   }
 }
 
+/* Reads the delay again every 100 ms, so that healing ends a stalled sync. */
+static void delay_sync(void) {
+  for (uint32_t waited = 0, delay; (delay = control->sync_delay_ms) > waited; waited += 100) {
+    pause_ms(delay - waited < 100 ? delay - waited : 100);
+  }
+}
+
 static struct tracked *tracked(int fd) {
   return fd >= 0 && fd < DESCRIPTORS && files[fd].undo ? &files[fd] : NULL;
 }
@@ -324,7 +331,7 @@ static int synced(int fd, long call) {
   }
   pthread_mutex_unlock(&lock);
   __atomic_add_fetch(&control->syncs, 1, __ATOMIC_RELAXED);
-  pause_ms(control->sync_delay_ms);
+  delay_sync();
   int result = 0, failed = control->sync_errno;
   if (!failed && !control->sync_lies) {
     result = syscall(call, fd);

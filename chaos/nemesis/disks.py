@@ -160,6 +160,11 @@ def slow_sync(target: Target, delay_ms: int) -> Fault:
     return _bad_disk(target, f"sync slower by {delay_ms} ms", {"sync_delay_ms": delay_ms})
 
 
+def stalled_sync(target: Target) -> Fault:
+    """Make every sync hang until the fault is healed, or for a day."""
+    return _bad_disk(target, "stalled sync", {"sync_delay_ms": 86_400_000})
+
+
 def lying_sync(target: Target) -> Fault:
     """Make every sync report success without persisting anything.
 

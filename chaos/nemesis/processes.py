@@ -1,7 +1,9 @@
-"""Process faults: kill, permanent loss, pause and rolling restart."""
+"""Process faults: kill, permanent loss, pause, CPU starvation and rolling restart."""
 
 from __future__ import annotations
 
+import signal
+import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from functools import partial
@@ -58,6 +60,32 @@ def pause(world: World, target: Target) -> Injection:
             world.cluster.resume(node_id)
 
     return Injection(targets, resume)
+
+
+@fault("starve {target} of CPU")
+def starve(world: World, target: Target) -> Injection:
+    """Let each target run for a tenth of a second at a time, between independent pauses of up to 2.5 s."""
+    targets = resolve(world, target)
+    healed = threading.Event()
+
+    def throttle(node_id: str) -> None:
+        node = world.cluster.nodes[node_id]
+        rng = world.rng("starve", node_id)
+        while node.running and not healed.wait(0.1):
+            node.signal(signal.SIGSTOP)
+            healed.wait(rng.uniform(0.5, 2.5))
+            node.signal(signal.SIGCONT)
+
+    threads = [threading.Thread(target=throttle, args=(node_id,), daemon=True) for node_id in targets]
+    for thread in threads:
+        thread.start()
+
+    def heal() -> None:
+        healed.set()
+        for thread in threads:
+            thread.join()
+
+    return Injection(targets, heal)
 
 
 @fault("rolling restart")

@@ -34,6 +34,7 @@ EXPECTED_VIOLATIONS = {
         "no_safety_copy": ("loss",),
     },
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
+    "stalls": {"majority_contact_needs_a_leader": ("recovery",)},
     "credentials": {
         "revocation_loses_its_connection": ("obligation",),
         "revocation_is_left_to_the_background": ("revoked",),

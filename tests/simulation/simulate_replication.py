@@ -29,6 +29,7 @@ SCENARIOS = {
     "faults": "replication_sim.run",
     "mistakes": "replication_sim.mistakes.run",
     "races": "races.run",
+    "stalls": "stall_simulation",
     "credentials": "credentials_sim.run",
 }
 """The module of each scenario."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
@@ -156,7 +157,8 @@ class SingleMachine:
             run_job=self._run_job,
             wake=lambda: None,
             on_applied=lambda _index, changed: self.changed.extend(changed),
-            timing=timing or Timing(heartbeat_s=0.04, idle_heartbeat_s=0.04, commit_lag_s=0.0, step_down_s=0.3),
+            timing=timing
+            or Timing(heartbeat_s=0.04, idle_heartbeat_s=0.04, commit_lag_s=0.0, step_down_s=0.3, challenge_s=math.inf),
             limits=replace(limits or Limits(), groups_in_flight=1000),  # an entry for each proposal
         )
         self.machine.eligible = True

@@ -94,6 +94,7 @@ keys:
   rekey and rotation: integration/cluster/seal/test_key_operations.py
   root key rotation: integration/cluster/seal/test_root_key_rotation.py
   sealing without a quorum: integration/cluster/seal/test_seal_on_quorum_loss.py
+  no sealing on stalled storage: integration/cluster/seal/test_stalled_storage.py
   no keys in a sealed node: integration/cluster/seal/test_seal_memory.py
   no plaintext on disk: integration/server/test_no_plaintext.py
   replacing the CA: integration/server/test_replace_ca.py

@@ -30,6 +30,7 @@ PARTS = {
     "simulate": "make simulate",
     "simulate-rebuilds": "make simulate-rebuilds",
     "simulate-replication": "make simulate-replication",
+    "simulate-stalls": "make simulate-stalls",
     "simulate-mistakes": "make simulate-mistakes",
     "simulate-races": "make simulate-races",
     "simulate-credentials": "make simulate-credentials",

@@ -8,18 +8,31 @@ from typing import Any
 
 import msgspec
 
-from holdfast.cluster.raft.messages import Append, AppendReply
+from holdfast.cluster.raft.majority_contact import MajorityContact
+from holdfast.cluster.raft.messages import Append, AppendReply, Message
 from holdfast.cluster.raft.raft import Raft
 
 
+class _NoChallenges(MajorityContact):
+    def owns(self, message: Message) -> bool:
+        """Treat a challenge as an ordinary ReadIndex request."""
+        return False
+
+
 class ReleasedRaft(Raft):
-    """Votes immediately after a restart, and neither grants nor uses leader leases."""
+    """Votes immediately after a restart, and neither grants nor uses leader leases or challenges."""
 
     def __init__(self, node_id: str, **options: Any) -> None:
         options["timing"] = replace(
-            options["timing"], leader_lease=False, silence_tolerance_s=0.0, far_s=math.inf, slow_sync_s=math.inf
+            options["timing"],
+            leader_lease=False,
+            silence_tolerance_s=0.0,
+            far_s=math.inf,
+            slow_sync_s=math.inf,
+            challenge_s=math.inf,
         )
         super().__init__(node_id, **options)
+        self.majority.__class__ = _NoChallenges
 
     def _holds_votes(self, now_s: float) -> bool:
         return self._leader_is_alive(now_s)

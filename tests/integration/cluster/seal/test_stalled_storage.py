@@ -1,0 +1,60 @@
+"""Real nodes, of which one has a worker and one runs 0.6.0, through a stall of all their disks."""
+
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from support.prerequisites import require
+from support.released import install
+from support.running import Running, await_serving, configure, eventually, running_cluster, write_probe_secret
+
+from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
+from holdfast.chaos.nemesis.preload import compile_shim, preload
+from holdfast.client import errors
+from holdfast.client.local import LocalCluster
+from holdfast.client.local_node import LocalNode
+
+STALL_MS = 600_000
+
+
+def rejects_stale_reads(running: Running, node: LocalNode) -> bool:
+    assert not running.seal_status(node).sealed
+    with running.client(node.api_address, max_retries=0) as client:
+        try:
+            client.kv.get("kept", stale=True)
+        except errors.NoLeader:
+            return True
+    return False
+
+
+@pytest.mark.slow
+def test_upgraded_majority_stays_unsealed_and_then_unseals_the_earlier_release(tmp_path: Path) -> None:
+    require("cc")
+    disks: list[DiskShim] = []
+
+    def prepare(cluster: LocalCluster) -> None:
+        for node in cluster.nodes:
+            disks.append(DiskShim(tmp_path / node.node_id, node.data_dir))
+            preload(node.environment, compile_shim(SOURCE, tmp_path), disks[-1].variables())
+            configure(node, workers=int(node is cluster.nodes[0]), seal={"on_quorum_return": "peers"})
+        install(cluster.nodes[-1], "0.6.0")
+
+    with running_cluster(3, prepare) as running:
+        *upgraded, released = running.cluster.nodes
+        write_probe_secret(running)
+        await_serving(running, running.cluster.nodes)
+        try:
+            for disk in disks:
+                disk.set(sync_delay_ms=STALL_MS)
+            with running.client(timeout_s=10, max_retries=0) as client, suppress(errors.HoldfastError):
+                client.kv.put("stalled", {"value": "unknown"})
+            eventually(lambda: running.seal_status(released).sealed, "0.6.0 seals itself")
+            for node in upgraded:
+                eventually(lambda node=node: rejects_stale_reads(running, node), f"{node.node_id} stops stale reads")
+            assert running.seal_status(released).sealed
+        finally:
+            for disk in disks:
+                disk.set(sync_delay_ms=0)
+        await_serving(running, running.cluster.nodes)
+        assert not any(running.seal_status(node).last_seal_reason for node in upgraded)
+        assert "malformed" not in released.log_file.read_text().lower()

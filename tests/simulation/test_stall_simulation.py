@@ -1,0 +1,115 @@
+"""Whole nodes recover from stalls without an operator, and serve nothing meanwhile. See `make simulate-stalls`."""
+
+import asyncio
+import random
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+
+import pytest
+from support.simulated_worker import SimulatedWorker
+from support.stall_simulation import EXTENTS, FAULTS, GRACE_S, Fault, StallWorld, inject, run_scenario, stall_disks
+
+from holdfast.core.audit.reads import BatchAudit
+from holdfast.core.request import Consistency, Operation, Request
+from holdfast.proto.errors import NoLeader
+
+
+def check(scenario: Callable[[StallWorld], Awaitable[None]], size: int = 3) -> None:
+    result = run_scenario(scenario, size=size)
+    assert not result.violation, "\n".join([*result.trace, result.violation])
+
+
+@asynccontextmanager
+async def without_leader(world: StallWorld, seconds: float = GRACE_S + 5) -> AsyncIterator[None]:
+    with world.stalled_disks(world.clusters):
+        await world.write_for(seconds)
+        assert not any(node.running_node()._raft.leads() for node in world.clusters)
+        yield
+
+
+def stale_read(world: StallWorld) -> Request:
+    path = world.acknowledged[0]
+    return Request(operation=Operation.READ, path=path, token=world.token, consistency=Consistency.STALE, timeout_s=60)
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_cluster_recovers_from_fault_on_one_node_a_majority_and_all(fault: Fault) -> None:
+    async def scenario(world: StallWorld) -> None:
+        for extent in EXTENTS:
+            await inject(world, fault, extent)
+
+    check(scenario)
+
+
+def test_single_node_recovers_from_disk_stall() -> None:
+    check(lambda world: inject(world, stall_disks, "all"), size=1)
+
+
+def test_stale_reads_stop_after_grace_period_without_leader() -> None:
+    async def scenario(world: StallWorld) -> None:
+        worker = await SimulatedWorker.start(world.clusters[0], random.Random(0))
+        world.clusters[0].before_crash = worker.kill
+        cores = [worker._core, *(node.running_node()._core for node in world.clusters)]
+        request = stale_read(world)
+        async with without_leader(world, GRACE_S - 5):
+            assert all([await core.handle(request) for core in cores])
+            await asyncio.sleep(10)
+            for core in cores:
+                with pytest.raises(NoLeader, match="not even stale reads"):
+                    await core.handle(request)
+                with pytest.raises(NoLeader):
+                    await core.read_all([request, request])
+                assert await core.read_batch({0: request}) == {}
+        await world.check_recovery()
+        assert all([await core.handle(request) for core in cores])
+
+    check(scenario)
+
+
+def test_stale_read_whose_audit_outlasts_grace_period_is_withheld(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def scenario(world: StallWorld) -> None:
+        async with without_leader(world, GRACE_S - 5):
+            monkeypatch.setattr(BatchAudit, "wait", lambda _audit: asyncio.sleep(10, {}))
+            with pytest.raises(NoLeader):
+                await world.clusters[0].running_node()._core.handle(stale_read(world))
+
+    check(scenario, size=1)
+
+
+def test_watch_ends_after_grace_period_without_leader() -> None:
+    async def scenario(world: StallWorld) -> None:
+        watches = world.clusters[0].running_node()._watches
+        async with watches.open([stale_read(world)], heartbeat_s=5) as watch, without_leader(world, GRACE_S + 15):
+            assert watch.ended
+
+    check(scenario, size=1)
+
+
+def test_node_without_leader_can_be_sealed_and_gets_no_root_key() -> None:
+    async def scenario(world: StallWorld) -> None:
+        sender, receiver, _ = world.clusters
+        async with without_leader(world):
+            await receiver.request("update", "sys/seal", token=world.token)
+            await sender.run(sender.running_node()._sealing.unseal_members())
+            assert not receiver.unsealed
+        await asyncio.sleep(5)
+        await sender.run(sender.running_node()._sealing.unseal_members())
+        assert receiver.unsealed
+
+    check(scenario)
+
+
+def test_status_tells_missing_leader_from_isolation() -> None:
+    async def scenario(world: StallWorld) -> None:
+        node = world.clusters[0]
+        async with without_leader(world):
+            status = (await node.request("read", "sys/seal-status")).data
+            assert "reaches a majority, but no leader" in status["next_step"]
+            assert status["seal_in_ms"] is None
+            node.running_node().endpoint.close_sessions()
+            await asyncio.sleep(5)
+            status = (await node.request("read", "sys/seal-status")).data
+            assert "no contact with a majority" in status["next_step"]
+            assert 9000 <= status["seal_in_ms"] <= 10_000
+
+    check(scenario)
