@@ -22,7 +22,10 @@ DATA_BYTES_MAX = 1024 * 1024
 """The size limit of a secret's or request's data, as JSON."""
 
 BATCH_BYTES_MAX = 2 * DATA_BYTES_MAX
-"""The size limit of the data of a request with `batch_input`, which is not stored."""
+"""The size limit of the data of a request with one of `LARGE_PARAMETERS`."""
+
+LARGE_PARAMETERS = ("batch_input", "backup", "ciphertext", "signature", "hmac")
+"""A batch, and the outputs that a client sends back: that request is larger than the one that produced them."""
 
 DEPTH_MAX = 100
 """The nesting limit of objects and arrays, because parsers recurse."""
@@ -74,6 +77,12 @@ def encode(value: object, *, field: str, bytes_max: int = DATA_BYTES_MAX, depth_
             f"the data has {len(encoded)} bytes of JSON: at most {bytes_max} are allowed; split it", field=field
         )
     return encoded
+
+
+def request_bytes_max(body: bytes) -> int:
+    """Return the size limit for parsing a request. The core checks the limit again, by the parsed parameters."""
+    is_large = len(body) > DATA_BYTES_MAX and any(f'"{name}"'.encode() in body for name in LARGE_PARAMETERS)
+    return BATCH_BYTES_MAX if is_large else DATA_BYTES_MAX
 
 
 def parse_object(

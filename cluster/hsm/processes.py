@@ -25,6 +25,12 @@ PROCESSES_MAX = 4
 USE_S, GENERATE_S, DESTROY_S = 10.0, 14.0, 5.0
 """The timeout of each kind of operation in seconds, including the wait for a worker."""
 
+CHECK_S = 5.0
+"""How long an encryption with a public key waits to learn whether the HSM can reverse it."""
+
+_CHECK_PAUSE_S = 30.0
+"""How long encryptions omit that check after the HSM did not answer it."""
+
 _log = structlog.stdlib.get_logger(__name__)
 _answers = msgspec.msgpack.Decoder(HsmResponse)
 
@@ -46,6 +52,11 @@ class Hsm:
         self._closed = False
         self._last_failure = ""
         """The reason for the last failure, or empty."""
+        self._decrypts: set[tuple[str, str]] = set()
+        """The key types and algorithms with which `check_decryption` has succeeded."""
+        self._lacks: set[tuple[str, str]] = set()
+        """Those with which it failed last time, so that an outage does not make them acceptable."""
+        self._check_after = 0.0
 
     async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:
         """Generate a non-extractable key. Return its public key in DER, or empty bytes for a symmetric key."""
@@ -79,6 +90,34 @@ class Hsm:
         return await self._run(
             msgspec.convert({"operation": "use", "label": label, "id": object_id, **fields}, HsmRequest), USE_S
         )
+
+    async def check_decryption(self, label: str, object_id: bytes, kind: str, algorithm: str, value: bytes) -> None:
+        """Raise InvalidArgument if the HSM lacks the algorithm to decrypt `value`, which the public key encrypted.
+
+        PKCS#11 does not list the hashes that OAEP supports, so this tries it. Encryption must survive an outage, so
+        an HSM that has never answered passes.
+        """
+        mechanism = (kind, algorithm)
+        if mechanism in self._decrypts:
+            return
+        loop = asyncio.get_running_loop()
+        if loop.time() >= self._check_after:
+            try:
+                async with asyncio.timeout(CHECK_S):
+                    await self.use(label, object_id, kind, "decrypt", algorithm, value)
+            except InvalidArgument:
+                self._lacks.add(mechanism)
+            except (TimeoutError, Unavailable, FailedPrecondition):
+                self._check_after = loop.time() + _CHECK_PAUSE_S
+            else:
+                self._decrypts.add(mechanism)
+                return
+        if mechanism in self._lacks:
+            raise InvalidArgument(
+                f"nothing was encrypted, because the HSM cannot decrypt {algorithm}: use an AES key, or an algorithm"
+                " that the HSM supports, such as RSA-OAEP at jose/encrypt/<name>",
+                field="algorithm",
+            )
 
     async def destroy(self, label: str, object_id: bytes = b"") -> None:
         """Destroy one object of a key, or all of them. Missing objects are ignored."""

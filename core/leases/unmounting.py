@@ -31,6 +31,7 @@ from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.tombstones import Tombstone
+from holdfast.core.mounts.abandoned_hsm_keys import warn_of_hsm_keys
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable, find_mount_table
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
@@ -109,6 +110,7 @@ class Unmounter:
         removal = _Removal(ctx, hooks, _deadline())
         queues = self._deletion_queues(scope, contents)
         deletions = await find_deletions(queues, txn)
+        hsm_warnings = await txn.unchecked(self._warn_of_hsm_keys(txn, scope, contents))
 
         async def write_removal(txn: Transaction) -> None:
             if (prefix := await remove(txn)) and tombstone.mounts:
@@ -122,10 +124,10 @@ class Unmounter:
             await write_removal(txn)
             # The primary commits a secondary's removal, and cannot check that the secondary still has no leases.
             may_have_leases = leased or (awaited and self._role().primary is not None)
-            return Response(follow_up=after_removal if may_have_leases else None)
+            return Response(follow_up=after_removal if may_have_leases else None, warnings=hsm_warnings)
         if not await is_activated(txn):
             await remove(txn)
-            return Response(warnings=(_HELD, *_abandoned(deletions)))
+            return Response(warnings=(_HELD, *_abandoned(deletions), *hsm_warnings))
         if external or deletions:
             self._check_side_effects()
 
@@ -145,7 +147,15 @@ class Unmounter:
             warnings = await commit(partial(remove_if_finished, attempts.problems))
             return *attempts.warnings, *warnings, *await after_removal(commit)
 
-        return Response(follow_up=finish)
+        return Response(follow_up=finish, warnings=hsm_warnings)
+
+    async def _warn_of_hsm_keys(self, txn: Transaction, scope: Scope, contents: MountTable) -> tuple[str, ...]:
+        warnings = []
+        async for path, mount in paced(contents.mounts.items()):
+            inventory = self._plugins[mount.kind].get(mount.type, NO_HOOKS).inventory
+            if inventory.applies(mount.options):
+                warnings += await warn_of_hsm_keys(scope.path + path, txn.view(mount.records(scope)), inventory)
+        return tuple(warnings)
 
     def _deletion_queues(self, scope: Scope, contents: MountTable) -> list[DeletionQueue]:
         return [

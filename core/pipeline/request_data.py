@@ -30,7 +30,8 @@ def is_prepared(request: Request) -> bool:
 def check(request: Request) -> None:
     """Raise InvalidArgument for data that is not JSON, or is too large or too deep."""
     if request.data and not is_prepared(request):
-        bytes_max = json_codec.BATCH_BYTES_MAX if "batch_input" in request.data else json_codec.DATA_BYTES_MAX
+        is_ordinary = request.data.keys().isdisjoint(json_codec.LARGE_PARAMETERS)
+        bytes_max = json_codec.DATA_BYTES_MAX if is_ordinary else json_codec.BATCH_BYTES_MAX
         json_codec.encode(
             request.data,
             field="data",

@@ -60,17 +60,22 @@ class StoredObjects:
 
 
 class Inventory:
-    """A plugin's objects. needs: what each of its mounts needs. applies: takes a mount's options."""
+    """A plugin's objects. needs: what each of its mounts needs. applies: takes a mount's options.
+
+    deleted: soft-deleted objects. They need nothing until they are recovered, but may still have keys in the HSM.
+    """
 
     def __init__(
         self,
         *objects: StoredObjects,
         needs: Sequence[Need] = (),
         applies: Callable[[Mapping[str, str]], bool] = lambda _options: True,
+        deleted: Sequence[StoredObjects] = (),
     ) -> None:
         self.objects = objects
         self.needs = needs
         self.applies = applies
+        self.deleted = deleted
 
 
 NO_INVENTORY = Inventory()

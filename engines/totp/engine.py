@@ -120,7 +120,8 @@ class TotpEngine:
                 raise InvalidArgument("generate cannot be combined with key or url", field="key")
             secret = ctx.random_bytes(data["key_size"])
         elif data["url"]:
-            data = {**data, **from_url(data["url"])}
+            defaults = {name: data[name] for name in ("issuer", "algorithm", "period", "digits")}
+            data = {**data, **from_url(data["url"], **defaults)}
             secret = secret_of(data["key"], "url")
         else:
             secret = secret_of(data["key"], "key")

@@ -24,6 +24,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from holdfast.core.plugin import Compute
 from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, UNSUITABLE_KEY
+from holdfast.core.plugin.helpers.crypto.jose import is_oaep
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.proto.errors import InvalidArgument
@@ -176,30 +177,18 @@ def _encrypt_asymmetric(kind: KeyType, public: bytes, plaintext: bytes, associat
     return ciphertext
 
 
-def _reject_oaep(key: Any, ciphertext: bytes) -> None:
-    """Raise InvalidArgument for an OAEP ciphertext, which PKCS #1 v1.5 would decrypt to random bytes.
-
-    That is OpenSSL's defense against padding oracles. This check reveals nothing about the PKCS #1 padding.
-    """
-    try:
-        key.decrypt(ciphertext, _rsa_padding(b"", ""))
-    except ValueError:
-        return
-    raise InvalidArgument(
-        "the ciphertext has the padding scheme oaep, not pkcs1v15: decrypt it with oaep",
-        field="ciphertext",
-        details=UNSUITABLE_KEY,
-    )
-
-
 def _decrypt_asymmetric(kind: KeyType, secret: bytes, ciphertext: bytes, associated: bytes, padded: str) -> bytes:
     key: Any = private_key(kind, secret)
     try:
         if kind.family is Family.ML_KEM:
             reject_padding(padded)
             return _suite(kind).decrypt(ciphertext, key, associated)
-        if padded == PKCS1:
-            _reject_oaep(key, ciphertext)
+        if padded == PKCS1 and is_oaep(key, ciphertext):
+            raise InvalidArgument(
+                "the ciphertext has the padding scheme oaep, not pkcs1v15: decrypt it with oaep",
+                field="ciphertext",
+                details=UNSUITABLE_KEY,
+            )
         plaintext: bytes = key.decrypt(ciphertext, _rsa_padding(associated, padded))
     except (ValueError, InvalidTag):
         if kind.family is Family.RSA:

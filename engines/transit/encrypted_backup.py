@@ -16,6 +16,7 @@ from holdfast.core.plugin.helpers.crypto.encrypted_backups import (
 from holdfast.engines.transit import effects, store
 from holdfast.engines.transit.key_creation import check_restorable
 from holdfast.engines.transit.keyring import Key, Material
+from holdfast.engines.transit.limits import warn_of_backup_size
 from holdfast.engines.transit.soft_delete import describe_with_rules
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
@@ -41,10 +42,11 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     key = await store.find(view, name)
     if key is None:
         raise NotFound("no key with this name exists")
-    secrets = {number: await store.material(view, key, number) for number in key.versions}
+    secrets = await store.all_material(view, key)
     content = msgspec.msgpack.encode(_Backup(name=name, key=key, secrets=secrets))
     backup = await encrypt_backup(ctx, view, _BACKUP_KEY_PATH, _KIND, content)
-    return Response(data={"backup": base64.b64encode(backup).decode()})
+    text = base64.b64encode(backup).decode()
+    return Response(data={"backup": text}, warnings=warn_of_backup_size(text, len(secrets)))
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:

@@ -22,10 +22,8 @@ from holdfast.engines.transit.hsm_cipher import HsmCipher
 from holdfast.engines.transit.key_creation import create_key
 from holdfast.engines.transit.key_types import DEFAULT, TYPES, Family, TypeName
 from holdfast.engines.transit.keyring import Key
+from holdfast.engines.transit.limits import CIPHERTEXT_BYTES_MAX, DATA_BYTES_MAX, check_item_size
 from holdfast.proto.errors import InvalidArgument
-
-DATA_BYTES_MAX = 768 * 1024
-"""The maximum size of a plaintext or input, chosen so that its base64 encoding fits in a request."""
 
 _PREFIX = re.compile(r"vault:v([0-9]{1,9}):", re.ASCII)
 
@@ -38,7 +36,7 @@ _ASSOCIATED = Base64(
 )
 _NONCE = Base64("Not supported: Holdfast generates all nonces.", default=b"")
 _PADDING = Text("The padding scheme for RSA keys. Defaults to oaep.", choices=PADDINGS)
-_CIPHERTEXT = Text("The ciphertext, such as vault:v1:…", bytes_max=1024 * 1024)
+_CIPHERTEXT = Text("The ciphertext, such as vault:v1:…", bytes_max=CIPHERTEXT_BYTES_MAX)
 
 ENCRYPT: Mapping[str, Field] = {
     "plaintext": Base64("The data to encrypt.", bytes_max=DATA_BYTES_MAX, secret=True, null_value=""),
@@ -171,9 +169,11 @@ class _CipherCache:
         version = self._key.version_to_use(used(item["key_version"]))
         self._key.check_use(version, attributes.ENCRYPT, self._ctx.now)
         _reject_nonce(item)
-        ciphertext = await (await self._version(version)).encrypt(
-            plaintext, context=self._context(item), associated=self._associated(item), padded=padded
-        )
+        version_cipher = await self._version(version)
+        context = self._context(item)
+        associated = self._associated(item)
+        check_item_size(plaintext, context, associated)
+        ciphertext = await version_cipher.encrypt(plaintext, context=context, associated=associated, padded=padded)
         return {"ciphertext": f"vault:v{version}:{base64.b64encode(ciphertext).decode()}", "key_version": version}
 
     async def decrypt(self, item: Mapping[str, Any], padded: str) -> bytes:

@@ -13,6 +13,7 @@ from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
 from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import tool_paths
+from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import CREATES_ONLY, UNCONFIRMED, Capture, Reference
@@ -32,9 +33,10 @@ from holdfast.engines.transit import key_export as exporting
 from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.attention import CHECKS
 from holdfast.engines.transit.key_rotation import rotate_due
+from holdfast.engines.transit.keyring import Key
 from holdfast.engines.transit.name_conflicts import RENAME
 from holdfast.engines.transit.presentation import PRESENTATION
-from holdfast.engines.transit.store import DELETED, INVENTORY, KEYS
+from holdfast.engines.transit.store import DELETED, KEYS, hsm_keys
 
 
 class TransitEngine:
@@ -45,7 +47,10 @@ class TransitEngine:
     presentation = PRESENTATION
     period_s = 60.0
     work_folders = ("",)
-    inventory = INVENTORY
+    inventory = Inventory(
+        StoredObjects(f"{KEYS}/", Key, needs=hsm_keys, rebuild=None),
+        deleted=[StoredObjects(f"{DELETED}/", recovery.DeletedKey, needs=lambda deleted: hsm_keys(deleted.key))],
+    )
     attention = CHECKS
 
     def __init__(self, hsm: Hsm | None = None) -> None:
@@ -132,12 +137,6 @@ _PATHS: tuple[PathSpec, ...] = (
         "A key's configuration.",
         captures=_NAME,
         null_clears=True,
-    ),
-    PathSpec(
-        "keys/{name}/rotate",
-        _write_operation(keys.rotate_now, "Create a new version of the key.", {}),
-        "Rotates a key.",
-        captures=_NAME,
     ),
     PathSpec(
         "keys/{name}/trim",
@@ -332,6 +331,12 @@ def _hsm_capable_paths(hsm: Hsm) -> Sequence[PathSpec]:
             "Versions of a key with their attributes.",
             captures=_NAME,
             exists=version_handlers.key_exists,
+        ),
+        PathSpec(
+            "keys/{name}/rotate",
+            _write_operation(partial(keys.rotate_now, hsm), "Create a new version of the key.", {}),
+            "Rotates a key.",
+            captures=_NAME,
         ),
         PathSpec(
             "keys/{name}/csr",

@@ -5,7 +5,7 @@ See also `core/plugin/helpers/crypto/hsm.py`.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from typing import Any
 
@@ -29,7 +29,6 @@ from holdfast.engines.transit import store
 from holdfast.engines.transit.key_types import TYPES, Family, KeyType, public_key_bytes, to_import_format
 from holdfast.engines.transit.keyring import Key, Version
 from holdfast.engines.transit.signatures import ASN1, PKCS1, SignatureOptions, digest_for
-from holdfast.engines.transit.version_response import describe_version
 from holdfast.proto.errors import Conflict, InvalidArgument
 
 _TYPES = tuple(name for name in TYPES if name.startswith(("rsa-", "ecdsa-", "aes")))
@@ -42,14 +41,14 @@ async def create_version(
     before: Key | None,
     kind: KeyType,
     changed: Callable[[Key], Key],
-    about: Mapping[str, Any] | None = None,
+    describe: Callable[[StorageView, Key], Awaitable[Mapping[str, Any]]] | None = None,
     *,
     private: bytes = b"",
 ) -> Response:
     """Create a key version in the HSM, and the key if it does not exist.
 
     changed: applies the request's other settings to the key.
-    about: additional response fields; None for an empty response.
+    describe: returns the response's data for the stored key; None for an empty response.
     private: a private key in storage format (`key_types`) to import instead of generating one.
     """
     if kind.name not in _TYPES:
@@ -58,6 +57,8 @@ async def create_version(
     name, object_id = ctx.fields["name"], ctx.random_bytes(ID_BYTES)
     if before is None:
         await store.check_name_available(view, name)  # before an object is created in the HSM
+    elif not private:
+        before.with_version(Version(created=ctx.now))  # raises if the key must not be rotated
     key_id = before.id if before else ctx.random_bytes(ID_BYTES).hex()
     label, created, response_data = label_of(key_id), list[Version](), dict[str, Any]()
     leftover = label if before is None else f"{label}:{object_id.hex()}"
@@ -82,8 +83,8 @@ async def create_version(
         key = changed(key)
         view.delete(f"{LEFTOVER}/{leftover}")
         await store.save(view, name, current, key, {})
-        if about is not None:
-            response_data.update({**describe_version(name, key, key.latest), **about})
+        if describe is not None:
+            response_data.update(await describe(view, key))
 
     return Response(data={}, act=SideEffect(do=do, record=record))
 

@@ -30,7 +30,9 @@ class HsmCipher:
 
     async def encrypt(self, plaintext: bytes, *, context: bytes, associated: bytes, padded: str) -> bytes:
         if self._public is not None:
-            return await self._public.encrypt(plaintext, context=context, associated=associated, padded=padded)
+            ciphertext = await self._public.encrypt(plaintext, context=context, associated=associated, padded=padded)
+            await self._hsm.check_decryption(*self._place, _rsa_algorithm(padded), ciphertext)
+            return ciphertext
         reject_padding(padded)
         nonce = self._random_bytes(NONCE_BYTES)
         arguments = (*self._place, "encrypt", self._algorithm, plaintext)
@@ -42,8 +44,11 @@ class HsmCipher:
                 raise InvalidArgument(
                     "RSA keys in the HSM support neither context nor associated_data", field="context"
                 )
-            algorithm = "RSA1_5" if padded == PKCS1 else "RSA-OAEP-256"
-            return await self._hsm.use(*self._place, "decrypt", algorithm, ciphertext)
+            return await self._hsm.use(*self._place, "decrypt", _rsa_algorithm(padded), ciphertext)
         reject_padding(padded)
         arguments = (*self._place, "decrypt", self._algorithm, ciphertext[NONCE_BYTES:])
         return await self._hsm.use(*arguments, iv=ciphertext[:NONCE_BYTES], aad=associated)
+
+
+def _rsa_algorithm(padded: str) -> str:
+    return "RSA1_5" if padded == PKCS1 else "RSA-OAEP-256"

@@ -40,6 +40,7 @@ from holdfast.engines.transit.key_types import (
 )
 from holdfast.engines.transit.keyring import BackupEvent, Key, Material, Version, check_period
 from holdfast.engines.transit.keys import AUTO_ROTATE, BACKUP, DERIVED, EXPORTABLE, PARAMETER_SET, TYPE
+from holdfast.engines.transit.limits import BACKUP_BYTES_MAX, warn_of_backup_size
 from holdfast.engines.transit.soft_delete import check_may_destroy
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 
@@ -77,7 +78,10 @@ IMPORT_VERSION = {
 VAULT_IMPORT_VERSION = deferred(IMPORT_VERSION, "ciphertext")
 RESTORE = {
     "backup": Text(
-        "The value that backup/<name> returned in Holdfast or Vault.", bytes_max=1024 * 1024, required=True, secret=True
+        f"The value that backup/<name> returned in Holdfast or Vault, of at most {BACKUP_BYTES_MAX:,} bytes.",
+        bytes_max=BACKUP_BYTES_MAX,
+        required=True,
+        secret=True,
     ),
     "force": Boolean("Replace an existing key with the same name.", default=False),
 }
@@ -231,8 +235,9 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
         )
     changed = msgspec.structs.replace(key, backed_up=BackupEvent(ctx.now, key.latest))
     await store.save(view, name, key, changed, {})
-    secrets = {number: await store.material(view, key, number) for number in key.versions}
-    return Response(data={"backup": backup.encode_backup(name, changed, secrets)})
+    secrets = await store.all_material(view, key)
+    text = backup.encode_backup(name, changed, secrets)
+    return Response(data={"backup": text}, warnings=warn_of_backup_size(text, len(secrets)))
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.padding import PKCS7
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
 from holdfast.core.plugin.helpers.crypto import jose
-from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of
 from holdfast.core.plugin.helpers.crypto.jose import BLOCK_BYTES, NONCE_BYTES, TAG_BYTES
 from holdfast.core.plugin.helpers.crypto.key_attributes import DECRYPT, ENCRYPT, OPERATIONS, SIGN, UNWRAP, VERIFY, WRAP
 from holdfast.engines.transit import effects, store
@@ -35,6 +35,10 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     operation, data = ctx.fields["operation"], ctx.data
     if operation not in OPERATIONS:
         raise InvalidArgument(f"operation must be one of {', '.join(OPERATIONS)}", field="operation")
+    if operation in (ENCRYPT, WRAP) and len(data["value"]) > jose.PLAINTEXT_BYTES_MAX:
+        raise InvalidArgument(
+            f"value must have at most {jose.PLAINTEXT_BYTES_MAX} bytes: use encrypt/<name>", field="value"
+        )
     key = await store.find(view, ctx.fields["name"])
     if key is None:
         raise NotFound("no key with this name exists")
@@ -77,7 +81,10 @@ async def _check_may_decrypt(ctx: HandlerContext, key: Key, number: int) -> None
 async def _perform(hsm: Hsm, ctx: HandlerContext, view: StorageView, key: Key, number: int) -> dict[str, bytes]:
     operation, algorithm, value = ctx.fields["operation"], ctx.data["algorithm"], ctx.data["value"]
     if algorithm in jose.RSA_ENCRYPTION_ALGORITHMS and operation in (ENCRYPT, WRAP):
-        return {"value": jose.encrypt(key.versions[number].public, value, algorithm)}
+        ciphertext = jose.encrypt(key.versions[number].public, value, algorithm)
+        if object_id := key.versions[number].hsm:
+            await hsm.check_decryption(label_of(key.id), object_id, key.type, algorithm, ciphertext)
+        return {"value": ciphertext}
     if key.versions[number].hsm:
         return await _perform_in_hsm(hsm, ctx, key, number)
     secret = (await store.material(view, key, number)).key

@@ -8,12 +8,14 @@ from typing import Any
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.core.plugin.names import names_in
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.transit import soft_delete, store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.encryption import CONTEXT
+from holdfast.engines.transit.hsm import create_version
 from holdfast.engines.transit.key_creation import create_key
 from holdfast.engines.transit.key_rotation import rotate
 from holdfast.engines.transit.key_types import (
@@ -156,11 +158,17 @@ async def configure(ctx: HandlerContext, view: StorageView) -> Response:
     return await _key_response(view, name, changed)
 
 
-async def rotate_now(ctx: HandlerContext, view: StorageView) -> Response:
+async def rotate_now(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     """Rotate a key by generating a new version."""
     name = ctx.fields["name"]
-    key = await rotate(ctx, view, name, await store.load(view, name))
-    return await _key_response(view, name, key)
+    key = await store.load(view, name)
+
+    async def describe(view: StorageView, rotated: Key) -> dict[str, Any]:
+        return await _describe_key(view, name, rotated, b"")
+
+    if key.in_hsm:
+        return await create_version(hsm, ctx, view, key, key.kind, lambda rotated: rotated, describe)
+    return await _key_response(view, name, await rotate(ctx, view, name, key))
 
 
 async def trim(ctx: HandlerContext, view: StorageView) -> Response:

@@ -67,9 +67,9 @@ class SignatureOptions:
 
     def check(self, kind: KeyType) -> None:
         """Raise InvalidArgument if the key type does not support these options."""
-        if self.hash == NO_HASH and not (kind.family is Family.RSA and self.prehashed and self.algorithm == PKCS1):
+        if self.hash == NO_HASH and not (self.prehashed and self.algorithm == PKCS1):
             raise InvalidArgument(
-                "hash_algorithm none requires an RSA key, prehashed and signature_algorithm=pkcs1v15",
+                "hash_algorithm none requires an RSA or ECDSA key, prehashed and signature_algorithm=pkcs1v15",
                 field="hash_algorithm",
             )
         if self.prehashed and kind.family in (Family.ED25519, Family.ML_DSA):
@@ -151,6 +151,8 @@ def digest_for(kind: KeyType, data: bytes, form: SignatureOptions) -> bytes:
     """Return the digest to sign. Raises InvalidArgument if prehashed input has the wrong length."""
     if not form.prehashed:
         return digest_of(form.hash, data)
+    if form.hash == NO_HASH and kind.family is Family.ECDSA and not data:
+        raise InvalidArgument("with prehashed, input must not be empty", field="input", details=UNSUITABLE_KEY)
     if not (_has_digest_length(data, form) or (form.any_digest and kind.family is Family.ECDSA and data)):
         raise InvalidArgument(
             f"with prehashed, input must be a {form.hash} digest", field="input", details=UNSUITABLE_KEY

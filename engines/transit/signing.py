@@ -18,11 +18,12 @@ from holdfast.core.plugin.helpers.crypto.hsm import Hsm
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import signing_seed
 from holdfast.engines.transit.deferred import deferred, used
-from holdfast.engines.transit.encryption import CONTEXT, DATA_BYTES_MAX, KEY_VERSION, split_version_prefix
+from holdfast.engines.transit.encryption import CONTEXT, KEY_VERSION, split_version_prefix
 from holdfast.engines.transit.hsm import hmac as hmac_by_hsm
 from holdfast.engines.transit.hsm import sign as sign_by_hsm
 from holdfast.engines.transit.key_types import Family, public_key_bytes
 from holdfast.engines.transit.keyring import Key, Material
+from holdfast.engines.transit.limits import DATA_BYTES_MAX, check_item_size
 from holdfast.engines.transit.signatures import (
     ASN1,
     HASHES,
@@ -132,6 +133,7 @@ async def sign_input(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Respon
     async def one(item: Mapping[str, Any]) -> dict[str, Any]:
         private = signing_seed(key, version, secret, item["context"])
         data = _required_input(item, "input") if batch else item["input"] or b""
+        check_item_size(data, item["context"])
         if in_hsm:
             signature = await sign_by_hsm(hsm, key, version, data, form)
         elif key.kind.is_costly:
@@ -228,7 +230,8 @@ def _signature_options(ctx: HandlerContext, key: Key) -> SignatureOptions:
     if not key.kind.signs:
         raise InvalidArgument(f"a key of type {key.type} does not support signing or verification", field="name")
     data = ctx.data
-    algorithm = used(data["signature_algorithm"]) if key.kind.family is Family.RSA else PSS
+    requested = data["signature_algorithm"]
+    algorithm = used(requested) if key.kind.family is Family.RSA or requested == PKCS1 else PSS
     form = SignatureOptions(
         hash=_algorithm(ctx, "hash_algorithm", _HASH.choices),
         marshaling=used(data["marshaling_algorithm"]) or ASN1,

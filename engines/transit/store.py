@@ -21,12 +21,13 @@ from collections.abc import Mapping
 import msgspec
 
 from holdfast.core.plugin import MALFORMED, StorageView, records
+from holdfast.core.plugin.attention import read_briefly
 from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
@@ -67,12 +68,27 @@ async def load(view: StorageView, name: str, kind: str = "encryption key") -> Ke
 
 async def material(view: StorageView, key: Key, version: int) -> Material:
     """Return the secrets of a version. Raises FailedPrecondition if the version is in an HSM."""
+    return _version_material(await view.get(_material_path(key, version)))
+
+
+def _material_path(key: Key, version: int) -> str:
     if key.versions[version].hsm:
         raise FailedPrecondition("this key is in an HSM and never leaves it: use the HSM's own backup")
-    record = await view.get(f"material/{key.id}/{version}")
+    return f"material/{key.id}/{version}"
+
+
+def _version_material(record: bytes | None) -> Material:
     if record is None:
         raise MissingRecord("a key version has no key material")
     return _material(record)
+
+
+async def all_material(view: StorageView, key: Key) -> dict[int, Material]:
+    """Return the secrets of all versions. They change only with the key's record, so they are not preconditions."""
+    secrets = {}
+    async for number in paced(key.versions):
+        secrets[number] = _version_material(await read_briefly(view, _material_path(key, number)))
+    return secrets
 
 
 async def wrapping_key(view: StorageView) -> bytes | None:
@@ -239,8 +255,6 @@ def _check_format(number: int, record: bytes) -> None:
         raise NewerRecord(f"a key has the unsupported format {number}: upgrade this node", record)
 
 
-def _hsm_keys(key: Key) -> list[HsmKey]:
+def hsm_keys(key: Key) -> list[HsmKey]:
+    """Return the HSM objects of a key's versions."""
     return [HsmKey(label_of(key.id), version.hsm) for version in key.versions.values() if version.hsm]
-
-
-INVENTORY = Inventory(StoredObjects(f"{KEYS}/", Key, needs=_hsm_keys, rebuild=None))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import msgspec
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView
@@ -17,7 +19,7 @@ from holdfast.engines.transit.key_types import DEFAULT, HMAC_BYTES_MIN, TYPES, F
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.engines.transit.keys import TYPE
 from holdfast.engines.transit.soft_delete import describe_rules, describe_with_rules, is_protected
-from holdfast.engines.transit.version_response import number_of
+from holdfast.engines.transit.version_response import describe_version, number_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 CREATE = {
@@ -71,16 +73,18 @@ async def create(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         raise InvalidArgument("either all versions of a key are in the HSM or none: use another name", field="hsm")
     if in_hsm:
         deletion_rules = await describe_rules(view, before)
+
+        async def describe(_: StorageView, key: Key) -> dict[str, Any]:
+            return describe_version(name, key, key.latest) | deletion_rules
+
         if supplied_key is None:
-            return await make_in_hsm(
-                hsm, ctx, view, before, kind, lambda key: _apply_attributes(ctx, key), deletion_rules
-            )
+            return await make_in_hsm(hsm, ctx, view, before, kind, lambda key: _apply_attributes(ctx, key), describe)
         private, allow_rotation = await _read_private_key(ctx, kind, supplied_key), _allows_rotation(before)
 
         def apply_attributes_to(key: Key) -> Key:
             return _apply_attributes(ctx, msgspec.structs.replace(key, allow_rotation=allow_rotation))
 
-        return await make_in_hsm(hsm, ctx, view, before, kind, apply_attributes_to, deletion_rules, private=private)
+        return await make_in_hsm(hsm, ctx, view, before, kind, apply_attributes_to, describe, private=private)
     if supplied_key is not None:
         key, secret = await _import_version(ctx, base_key, kind, supplied_key)
         secrets = {key.latest: secret}

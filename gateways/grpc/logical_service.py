@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Awaitable, Callable
+from typing import Any
 
 import msgspec
 
 from holdfast.common import json_worker
-from holdfast.common.json_codec import dumps, parse_object
+from holdfast.common.json_codec import dumps, parse_object, request_bytes_max
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.bodies import Authenticate, BodyParser
 from holdfast.gateways.common.call import Call, request_of
@@ -45,7 +46,7 @@ class LogicalService:
             path = path.removesuffix("/")
         elif path.endswith("/"):
             raise InvalidArgument("path must not end with '/'; only a LIST names a folder", field="path")
-        data, call = await self._bodies.parse(call, operation, path, message.data or b"{}", parse_object)
+        data, call = await self._bodies.parse(call, operation, path, message.data or b"{}", _parse_data)
         request = request_of(call, operation, path, data, as_stored=operation is Operation.READ)
         if message.ignore_unknown and operation.writes:
             request = msgspec.structs.replace(request, ignore_unknown=True)
@@ -72,3 +73,7 @@ def _data(response: Response) -> bytes:
     except UnicodeDecodeError:
         body = {"body_base64": base64.b64encode(raw.body).decode()}
     return dumps({"content_type": raw.content_type, **body}).encode()
+
+
+def _parse_data(body: bytes) -> dict[str, Any]:
+    return parse_object(body, bytes_max=request_bytes_max(body))

@@ -12,7 +12,7 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from holdfast.common.json_codec import BATCH_BYTES_MAX, DATA_BYTES_MAX, parse_object
+from holdfast.common.json_codec import parse_object, request_bytes_max
 from holdfast.core.mounts.aliases import translate_kv_alias
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes, resolve_route
 from holdfast.core.request import Operation
@@ -316,7 +316,7 @@ def _body(content_type: str, body: bytes) -> dict[str, Any]:
             raise InvalidArgument("the body is neither JSON in UTF-8 nor a form", field="body") from None
     if text == b"null":  # the Go client sends this for no parameters
         return {}
-    bytes_max = BATCH_BYTES_MAX if b'"batch_input"' in body else DATA_BYTES_MAX
+    bytes_max = request_bytes_max(body)
     return parse_object(_replace_invalid_text(body) if VAULT_MODE.get() else body, empty_ok=True, bytes_max=bytes_max)
 
 

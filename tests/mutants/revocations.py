@@ -25,7 +25,7 @@ MUTANTS = (
         Edit(
             "core/leases/unmounting.py",
             "Unmounter.remove",
-            "return Response(follow_up=finish)",
+            "return Response(follow_up=finish, warnings=hsm_warnings)",
             "await write_removal(txn)\nreturn Response()",
         ),
         (f"{_OBLIGATIONS}removal_succeeds_only_when_the_credentials_are_gone",),

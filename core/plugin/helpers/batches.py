@@ -100,7 +100,7 @@ async def _serve_items(
     yield_at = time.perf_counter() + _SLICE_S
     for item in items:
         result: dict[str, Any]
-        reference = item.get("reference", "")
+        reference = "" if item.get("reference") is None else item["reference"]
         try:
             if not isinstance(reference, str):
                 reference = ""

@@ -31,7 +31,7 @@ log = structlog.stdlib.get_logger(__name__)
 
 
 class Hsm(Protocol):
-    """This node's HSM. Every method raises Unavailable if the HSM does not respond."""
+    """This node's HSM. Every method but `check_decryption` raises Unavailable if the HSM does not respond."""
 
     async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:
         """Generate a non-exportable key. Return its public key in DER, or b"" for a symmetric key."""
@@ -59,13 +59,17 @@ class Hsm(Protocol):
         """
         ...
 
+    async def check_decryption(self, label: str, object_id: bytes, kind: str, algorithm: str, value: bytes) -> None:
+        """Raise InvalidArgument if the HSM lacks the algorithm to decrypt `value`, which the public key encrypted."""
+        ...
+
     async def destroy(self, label: str, object_id: bytes = b"") -> None:
         """Destroy one object of a key, or all of them. Missing objects are ignored."""
         ...
 
 
 class NoHsm:
-    """The Hsm of a node that has none configured. Every method raises Unavailable."""
+    """The Hsm of a node that has none configured. Every use of a key raises Unavailable."""
 
     async def generate(self, label: str, object_id: bytes, kind: str) -> bytes:  # noqa: ARG002
         raise Unavailable(
@@ -81,6 +85,9 @@ class NoHsm:
         raise Unavailable(
             "this key is in a hardware security module (HSM), but this node has none: see `hsm` in its node.yaml"
         )
+
+    async def check_decryption(self, label: str, object_id: bytes, kind: str, algorithm: str, value: bytes) -> None:
+        """Accept any algorithm, like an unreachable HSM."""
 
     async def destroy(self, label: str, object_id: bytes = b"") -> None:  # noqa: ARG002
         raise Unavailable(

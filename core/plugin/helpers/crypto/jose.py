@@ -8,6 +8,7 @@ operations through `compute`.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
@@ -22,7 +23,8 @@ from holdfast.proto.errors import InvalidArgument
 NONCE_BYTES, TAG_BYTES, BLOCK_BYTES = 12, 16, 16
 """The sizes for AES-GCM. The block size is also the IV size of AES-CBC."""
 
-_BYTES_MAX = 64 * 1024
+PLAINTEXT_BYTES_MAX = 64 * 1024
+"""Padding or key wrapping makes a ciphertext up to one block longer."""
 
 _HASHES: Mapping[str, type[hashes.HashAlgorithm]] = {
     "256": hashes.SHA256,
@@ -41,7 +43,7 @@ USE: Mapping[str, Field] = {
     ),
     "value": Base64(
         "The data to encrypt or decrypt, the key to wrap or unwrap, or the digest to sign or verify.",
-        bytes_max=_BYTES_MAX,
+        bytes_max=PLAINTEXT_BYTES_MAX + BLOCK_BYTES,
         required=True,
         secret=True,
     ),
@@ -49,7 +51,7 @@ USE: Mapping[str, Field] = {
     "signature": Base64("Signature to verify.", bytes_max=1024),
     "iv": Base64("Initialization vector, for AES decryption and for AES-CBC encryption.", bytes_max=BLOCK_BYTES),
     "tag": Base64("Authentication tag, for AES-GCM decryption.", bytes_max=TAG_BYTES),
-    "aad": Base64("Additional authenticated data for AES-GCM.", bytes_max=_BYTES_MAX),
+    "aad": Base64("Additional authenticated data for AES-GCM.", bytes_max=PLAINTEXT_BYTES_MAX),
 }
 """The parameters of a key operation."""
 
@@ -116,11 +118,26 @@ def encrypt(public: bytes, value: bytes, algorithm: str) -> bytes:
 
 def decrypt(private: bytes, value: bytes, algorithm: str) -> bytes:
     """Decrypt with an RSA private key. Raises InvalidArgument."""
+    key = private_keys.load(private)
+    if algorithm not in _OAEP and is_oaep(key, value):
+        raise decryption_failed()
     try:
-        plaintext: bytes = private_keys.load(private).decrypt(value, _encryption_padding(algorithm))
+        plaintext: bytes = key.decrypt(value, _encryption_padding(algorithm))
     except ValueError:
         raise decryption_failed() from None
     return plaintext
+
+
+def is_oaep(key: rsa.RSAPrivateKey, ciphertext: bytes) -> bool:
+    """Return whether a ciphertext has OAEP padding, so that PKCS #1 v1.5 would decrypt it to random bytes.
+
+    That is OpenSSL's defense against padding oracles. This check reveals nothing about the PKCS #1 padding.
+    """
+    for algorithm in _OAEP:
+        with suppress(ValueError):
+            key.decrypt(ciphertext, _encryption_padding(algorithm))
+            return True
+    return False
 
 
 def decryption_failed() -> InvalidArgument:

@@ -83,15 +83,16 @@ def _qr_code(url: str, pixels: int) -> bytes:
     return image.getvalue()
 
 
-def from_url(url: str) -> dict[str, Any]:
-    """Parse an otpauth:// URL into request parameters. Raises InvalidArgument."""
+def from_url(url: str, *, issuer: str = "", algorithm: str = "", period: int = 30, digits: int = 6) -> dict[str, Any]:
+    """Parse an otpauth:// URL into request parameters, with defaults for omitted ones. Raises InvalidArgument."""
     try:
         parts = urlsplit(url.strip())
         parameters = {name.lower(): values[-1] for name, values in parse_qs(parts.query).items()}
         if (parts.scheme.lower(), parts.netloc.lower()) != ("otpauth", "totp"):
             raise ValueError
-        issuer, colon, account = unquote(parts.path.removeprefix("/")).rpartition(":")
-        period, digits = int(parameters.get("period", 30)), int(parameters.get("digits", 6))
+        prefix, _, account = unquote(parts.path.removeprefix("/")).rpartition(":")
+        period = int(parameters.get("period", period))
+        digits = int(parameters.get("digits", digits))
     except ValueError:
         # Not chained: the cause may quote the key.
         raise InvalidArgument(
@@ -99,9 +100,9 @@ def from_url(url: str) -> dict[str, Any]:
         ) from None
     return {
         "key": parameters.get("secret", ""),
-        "issuer": parameters.get("issuer") or (issuer if colon else ""),
+        "issuer": parameters.get("issuer") or prefix or issuer,
         "account_name": account.strip(),
-        "algorithm": parameters.get("algorithm", ""),
+        "algorithm": parameters.get("algorithm", algorithm),
         "period": period if 0 < period <= 86_400 else 0,
         "digits": digits,
     }
@@ -120,6 +121,6 @@ def secret_of(text: str, field: str) -> bytes:
 
 
 def check_name(name: str, field: str) -> None:
-    """Raise InvalidArgument for an issuer or account name that would make the URL's label ambiguous."""
-    if ":" in name or not name.isprintable():
-        raise InvalidArgument(f"{field} must be printable, without a colon", field=field)
+    """Raise InvalidArgument for an issuer or account name that an app could not display."""
+    if not name.isprintable():
+        raise InvalidArgument(f"{field} must be printable", field=field)

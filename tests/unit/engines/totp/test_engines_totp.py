@@ -107,7 +107,7 @@ async def test_key_is_imported_in_common_formats(text: str) -> None:
         {"url": "otpauth://totp/a"}, {"url": URL.replace("digits=8", "digits=x")}, {"key": KEY, "digits": 7},
         {"key": KEY, "skew": 2}, {"key": KEY, "algorithm": "md5"}, {"key": KEY, "period": 0},
         {"generate": True, "issuer": "a"}, {"generate": True, "issuer": "a", "account_name": "b", "key": KEY},
-        {"generate": True, "issuer": "a:b", "account_name": "b"},
+        {"generate": True, "issuer": "a\nb", "account_name": "b"},
     ],
 )  # fmt: skip
 async def test_invalid_key_is_rejected(data: dict[str, object]) -> None:
