@@ -15,7 +15,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Check the process and its network."
-          runbook: docs/operations/start.md#stop-and-restart
+          runbook: docs/operations/health.md#a-node-is-down
       - alert: HoldfastClusterUnavailable
         expr: |
           count by (job) (last_over_time(holdfast_build_info[1d]))
