@@ -29,6 +29,7 @@ PARTS = {
     "permissions": "make permissions",
     "simulate": "make simulate",
     "simulate-rebuilds": "make simulate-rebuilds",
+    "simulate-founding": "make simulate-founding",
     "simulate-replication": "make simulate-replication",
     "simulate-stalls": "make simulate-stalls",
     "simulate-mistakes": "make simulate-mistakes",
