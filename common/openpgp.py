@@ -1,8 +1,9 @@
-"""The ASCII armor of OpenPGP messages."""
+"""The encodings of OpenPGP messages and key files."""
 
 from __future__ import annotations
 
 import base64
+import codecs
 from itertools import takewhile
 
 
@@ -12,3 +13,13 @@ def dearmor(message: str) -> bytes | None:
         return None
     lines = message.partition("\n\n")[2].split()
     return base64.b64decode("".join(takewhile(lambda line: not line.startswith(("=", "-")), lines)) + "==")
+
+
+def decode_key_file(content: bytes) -> str:
+    """Return a public key file as text. A binary export is returned in base64."""
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell redirects output
+        return content.decode("utf-16", errors="replace").strip()
+    content = content.removeprefix(codecs.BOM_UTF8)
+    if content[:1].isascii():  # the first byte of a packet is not
+        return content.decode(errors="replace").strip()
+    return base64.b64encode(content).decode()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 _VARIABLE, _FILE, _LITERAL = "env://", "file://", "string://"
@@ -14,7 +14,11 @@ def is_reference(text: str) -> bool:
     return text.startswith((_VARIABLE, _FILE))
 
 
-def resolve(text: str, environment: Mapping[str, str] = os.environ) -> str:
+def _read_text(path: Path) -> str:
+    return path.read_text(encoding="utf-8")
+
+
+def resolve(text: str, environment: Mapping[str, str] = os.environ, *, read: Callable[[Path], str] = _read_text) -> str:
     """Return the value that `text` refers to, or else `text`. Raises ValueError, without quoting the value."""
     if text.startswith(_VARIABLE):
         name = text.removeprefix(_VARIABLE)
@@ -24,7 +28,7 @@ def resolve(text: str, environment: Mapping[str, str] = os.environ) -> str:
     if text.startswith(_FILE):
         path = Path(text.removeprefix(_FILE))
         try:
-            value = path.read_text(encoding="utf-8").strip()
+            value = read(path).strip()
         except OSError as error:
             raise ValueError(f"{path} cannot be read: {error.strerror}") from None
         except UnicodeDecodeError:

@@ -141,6 +141,7 @@ from holdfast.server.service.metrics import ServiceCollector
 from holdfast.server.service.monitor import ServiceMonitor
 from holdfast.server.settings.comparison import SettingsComparison
 from holdfast.server.settings.copies import export_settings
+from holdfast.server.settings.initial import find_ignored
 from holdfast.server.settings.scopes import compute_digests
 from holdfast.server.snapshots.comparison import SnapshotComparer
 from holdfast.server.snapshots.loaded import LoadedSnapshots
@@ -153,7 +154,7 @@ from holdfast.server.sys.join import Redemption
 from holdfast.server.sys.keys import KeyPaths
 from holdfast.server.sys.leadership import LeadershipPaths
 from holdfast.server.sys.metrics import MetricsRenderer, ObservingPaths, PublicMetrics
-from holdfast.server.sys.providers import SealProviderPaths
+from holdfast.server.sys.providers import SealProviderPaths, name_differences
 from holdfast.server.sys.purge_hold import purge_hold_mount
 from holdfast.server.sys.raft import RaftPaths
 from holdfast.server.sys.safety_copies import safety_copy_mounts
@@ -378,6 +379,7 @@ class Node:
         self._automatic_join = AutomaticJoin(
             config, raft=self._raft, network=self._network, admitted=self._joining.admitted, event=self._auditing.event
         )
+        self._ignored_settings: list[str] = []
         self._sealing = Sealing(
             config.seal,
             node_id=config.node_id,
@@ -694,6 +696,8 @@ class Node:
                 settle=lambda: self._service.settle(),
                 reminder=lambda: f"{self._feature_level.reminder()} {self._safety_copies.reminder()}".strip(),
                 differing_settings=self._settings.list_names,
+                differing_providers=lambda: name_differences(self._sealing.providers.differences),
+                ignored_settings=lambda: self._ignored_settings,
                 import_state=self._import_status.get_state,
                 in_drill=self._replication.in_drill,
                 found_cluster=self._automatic_join.found_cluster,
@@ -727,6 +731,7 @@ class Node:
                 calls=self._network,
                 wraps=self._sealing.wraps,
                 manager=self._sealing.providers,
+                enrolment=self._sealing.enrolment,
                 runtime=runtime,
             ).mounts(),
             *RaftPaths(
@@ -1024,6 +1029,7 @@ class Node:
         await self._raft.start()
         self._replication.start()
         await self._seal.load()
+        self._ignored_settings = find_ignored(self._config, initialized=self._seal.initialized)
         self._seal.on_change(self._seal_changed)
         self._sealing.start()
         self._watches.start()

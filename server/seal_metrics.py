@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
 from holdfast.cluster.seal.key_manager import KeyManager
 from holdfast.cluster.seal.providers.contract import Health
+from holdfast.cluster.seal.providers.declarations import Difference
 from holdfast.cluster.seal.providers.health import ProviderStatus
 
 
@@ -63,7 +64,12 @@ _LABELS = ["name", "type"]
 class SealProviderCollector(Collector):
     """Collects provider metrics at each scrape. A provider that was never checked has no health sample."""
 
-    def __init__(self, statuses: Callable[[], Sequence[ProviderStatus]]) -> None:
+    def __init__(
+        self,
+        statuses: Callable[[], Sequence[ProviderStatus]],
+        differences: Callable[[], Mapping[str, Difference]] = dict,
+    ) -> None:
+        self._differences = differences
         self._statuses = statuses
 
     def collect(self) -> Iterator[Metric]:
@@ -89,4 +95,12 @@ class SealProviderCollector(Collector):
                 duration.add_metric(labels, status.duration_s)
             if status.succeeded_s is not None:
                 success.add_metric(labels, status.succeeded_s)
-        yield from (healthy, success, duration)
+        differs = GaugeMetricFamily(
+            "holdfast_seal_provider_differs",
+            "1 for each setting in which an auto-unseal provider differs from the node's file or needs an old key.",
+            labels=["name", "setting"],
+        )
+        for name, difference in self._differences().items():
+            for setting in difference.settings:
+                differs.add_metric([name, setting], 1)
+        yield from (healthy, success, duration, differs)

@@ -20,9 +20,10 @@ from holdfast.cluster.seal.providers.wraps import ProviderWraps
 from holdfast.cluster.seal.quorum_guard import QuorumGuard, RemovalGuard
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import SealSettings
-from holdfast.server.provider_entries import ProviderEnrolment, ProviderEntries
+from holdfast.server.provider_enrolment import ProviderEnrolment
+from holdfast.server.provider_entries import ProviderEntries
 from holdfast.server.seal_metrics import KeyCollector, SealProviderCollector
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
@@ -85,6 +86,7 @@ class Sealing:
             credentials=ProviderEntries(settings.providers, config_file),
             runtime=runtime,
             calls=ProviderProcesses(memory=memory),
+            declarations=read_declarations(settings.provider_keys, settings.providers),
         )
         self.providers = ProviderManager(
             self.wraps,
@@ -93,7 +95,6 @@ class Sealing:
             interval_s=settings.check_interval_s,
             runtime=runtime,
             on_unsealed=lambda name, kind: event("unsealed_by_provider", provider=name, provider_type=kind),
-            declarations=read_declarations(settings.provider_keys, settings.providers),
         )
         self.root_rotation = RootRotation(
             consensus,
@@ -107,12 +108,23 @@ class Sealing:
             consensus, seal, runtime=runtime, on_rotation=lambda term, why: event("keyring_rotated", term=term, why=why)
         )
         self._keys = LeaderLoop("keys", keys.step, runtime=runtime, on_failure=metrics.leader_work_failed)
-        self.enrolment = ProviderEnrolment(settings, consensus, self.wraps)
+        self.enrolment = ProviderEnrolment(
+            settings,
+            consensus=consensus,
+            seal=seal,
+            calls=calls,
+            wraps=self.wraps,
+            manager=self.providers,
+            event=event,
+            runtime=runtime,
+        )
         self._enrolment = LeaderLoop(
             "unseal providers", self.enrolment.step, runtime=runtime, on_failure=metrics.leader_work_failed
         )
         metrics.add_collector(KeyCollector(keys))
-        metrics.add_collector(SealProviderCollector(lambda: self.providers.statuses))
+        metrics.add_collector(
+            SealProviderCollector(lambda: self.providers.statuses, lambda: self.providers.differences)
+        )
         self._receiver = KeyReceiver(
             seal,
             consensus,
@@ -162,9 +174,7 @@ class Sealing:
         """Decrypt the root key with an auto-unseal provider. Raises NotFound, or FailedPrecondition if decryption
         fails.
         """
-        record = (await self.wraps.stored()).find(name)
-        if record is None:
-            raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
+        record = (await self.wraps.read()).require(name)
         try:
             return await self.wraps.recover(record)
         except ProviderError as error:

@@ -1,7 +1,7 @@
 """Encryption of key shares to OpenPGP keys or age recipients, on the node that generates them.
 
 Both libraries are optional extras and are imported on demand. Their errors are not passed on, because they contain
-stack traces.
+stack traces. The OpenPGP library judges a key by the system clock, so this module does too.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import binascii
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
@@ -20,6 +21,7 @@ from holdfast.proto.errors import InvalidArgument, Unimplemented
 KEY_CHARS_MAX = 64 * 1024
 """The longest OpenPGP key or age recipient, in characters."""
 
+_NEVER = datetime.max.replace(tzinfo=UTC)
 _ALGORITHM_OFFSET = 5
 _UNSUPPORTED_ALGORITHMS = {
     "ElGamal": rb"[\x10\x14]",
@@ -43,6 +45,25 @@ class Recipients(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.kind == "pgp":
             return tuple(str(_certificate(key, number).fingerprint) for number, key in enumerate(self.keys, 1))
         return self.keys
+
+    def find_weaknesses(self) -> list[str]:
+        """Return a warning for each usable key that has expired or repeats an earlier one."""
+        what = "OpenPGP key" if self.kind == "pgp" else "age recipient"
+        fingerprints = self.fingerprints()
+        warnings = []
+        for number, key in enumerate(self.keys, 1):
+            first = fingerprints.index(fingerprints[number - 1]) + 1
+            if first != number:
+                warnings.append(
+                    f"{what} {number} repeats number {first}, so fewer people than the threshold may be able to unseal:"
+                    " rekey with a different holder for each unseal key"
+                )
+            elif self.kind == "pgp" and (expiry := _find_expiry(_certificate(key, number))) < datetime.now(UTC):
+                warnings.append(
+                    f"{what} {number} expired on {expiry:%Y-%m-%d}: check that its holder can still decrypt with it, or"
+                    " rekey with a current key"
+                )
+        return warnings
 
     def encrypt(self, texts: Sequence[str]) -> tuple[str, ...]:
         """Encrypt each string to its recipient, ASCII-armored. Raise InvalidArgument for an unusable key."""
@@ -83,6 +104,12 @@ def _pgp_problem(certificate: Any) -> str:
         return "is revoked: generate a new key"
     if algorithm := _unsupported_algorithm(certificate):
         return f"uses {algorithm}, which is not supported: generate a Curve25519, NIST curve or RSA key"
+    dates = (packet.key_created or packet.signature_created for packet in _list_packets(certificate))
+    if (newest := max(filter(None, dates))) > datetime.now(UTC):
+        return (
+            f"is dated {newest:%Y-%m-%d %H:%M} UTC, which is in the future: correct this node's clock, or generate the"
+            " key on a machine with a correct clock"
+        )
     try:
         _ = certificate.expiration
     except RuntimeError:  # the key has no valid self-signature
@@ -93,10 +120,28 @@ def _pgp_problem(certificate: Any) -> str:
     return "has no valid key for encryption: renew the encryption subkey or add one"
 
 
+def _list_packets(certificate: Any) -> list[Any]:
+    return list(_library("pysequoia", "pgp").packet.PacketPile.from_bytes(bytes(certificate)))
+
+
+def _find_expiry(certificate: Any) -> datetime:
+    """Return when the primary key or the last encryption subkey expires, whichever is first."""
+    expiries = []
+    created = None
+    for packet in _list_packets(certificate):  # each key is followed by its signatures, the newest first
+        if packet.key_created is not None:
+            created = packet.key_created
+        elif created is not None and (flags := packet.key_flags) is not None:
+            if flags.storage_encryption or flags.transport_encryption:
+                expiries.append(created + packet.key_validity_period if packet.key_validity_period else _NEVER)
+            created = None
+    return min(certificate.expiration or _NEVER, max(expiries, default=_NEVER))
+
+
 def _unsupported_algorithm(certificate: Any) -> str:
     """Return the name of a key's or subkey's algorithm that the library lacks, or ""."""
     packets = _library("pysequoia", "pgp").packet
-    for packet in packets.PacketPile.from_bytes(bytes(certificate)):
+    for packet in _list_packets(certificate):
         if packet.tag in (packets.Tag.PublicKey, packets.Tag.PublicSubkey):
             for name, pattern in _UNSUPPORTED_ALGORITHMS.items():
                 if re.match(pattern, packet.body[_ALGORITHM_OFFSET:]):
@@ -105,8 +150,10 @@ def _unsupported_algorithm(certificate: Any) -> str:
 
 
 def _certificate(key: str, number: int) -> Any:
-    raw = key.strip().encode(errors="replace")
-    if not raw.startswith(b"-----BEGIN"):
+    raw = b"\n".join(line.strip() for line in key.strip().encode(errors="replace").splitlines())
+    if b"-----BEGIN" in raw:
+        raw = raw[raw.index(b"-----BEGIN") :]
+    else:
         try:
             raw = base64.b64decode(b"".join(raw.split()), validate=True)
         except binascii.Error:

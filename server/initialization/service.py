@@ -23,7 +23,7 @@ from holdfast.server.initialization.settings import NEEDS_SEAL, InitializeSettin
 from holdfast.server.initialization.survey import Survey
 from holdfast.server.initialization.voters import confirm_voters, expect_voters
 from holdfast.server.join.automatic import AutomaticJoin
-from holdfast.server.provider_entries import ProviderEnrolment
+from holdfast.server.provider_enrolment import ProviderEnrolment
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Put
 from holdfast.storage.transaction import Transaction
@@ -114,6 +114,8 @@ class SelfInitialization:
 
     async def _create_keys(self, recipients: Recipients, threshold: int, founders: Collection[str]) -> None:
         """Commit the keys, the providers' wraps, the encrypted unseal keys and the progress in one batch."""
+        for warning in recipients.find_weaknesses():
+            log.warning("unseal_key_holder_unfit", message=f"initialize.pgp_keys: {warning}")
 
         async def bootstrap(txn: Transaction) -> None:
             store_progress(txn, Progress(root_token=await self.bootstrap(txn), client=self.runtime.random_bytes(16)))
@@ -128,7 +130,7 @@ class SelfInitialization:
             )
             wraps = await self.enrolment.wrap_new_key(new)
             self.survey.check_no_contact()  # the providers may have been slow
-            return [wraps, Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys))]
+            return [*wraps, Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys))]
 
         try:
             await self.seal.initialize(

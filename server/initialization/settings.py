@@ -11,6 +11,7 @@ import msgspec
 from holdfast.cluster.seal.initialize import split_counts
 from holdfast.cluster.seal.recipients import Recipients, validate_recipients
 from holdfast.common import json_codec
+from holdfast.common.openpgp import decode_key_file
 from holdfast.common.references import resolve
 from holdfast.core.request import Operation
 from holdfast.proto.errors import InvalidArgument
@@ -87,7 +88,7 @@ class InitializeSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
 def load_recipients(settings: InitializeSettings) -> Recipients:
     """Read and test the OpenPGP keys. Raises InvalidArgument, or Unimplemented without the library."""
     try:
-        keys = [resolve(key) for key in settings.pgp_keys]
+        keys = [resolve(key, read=lambda path: decode_key_file(path.read_bytes())) for key in settings.pgp_keys]
     except ValueError as error:
         raise InvalidArgument(str(error)) from None
     return validate_recipients("pgp", keys, len(keys))

@@ -58,7 +58,8 @@ def root_key_from_shares(file: LoadedFile, texts: Sequence[str]) -> bytes:
 async def root_key_from_providers(file: LoadedFile, credentials: Mapping[str, Credentials]) -> bytes:
     """Decrypt the root key with the first seal provider that can. Raises FailedPrecondition."""
     stored, problems = await file.records.get(records.PROVIDERS_KEY), []
-    for provider in records.decode(stored.value).providers if stored else ():
+    providers = records.decode(stored.value).providers if stored else ()
+    for provider in (wrap for record in providers for wrap in record.list_wraps()):
         if provider.name in credentials:
             binding = provider.binding(file.head.metadata.cluster_id)
             try:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 
 from holdfast.cluster.seal.initialize import Initialization, split_counts
-from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
+from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, Recipients, validate_recipients
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.plugin import Integer, Response, Text, Texts
 from holdfast.core.plugin.contract import ActionContext
@@ -48,7 +48,7 @@ _PROVIDER_WARNING = (
 UNSEAL_WAIT_S = 5.0
 """How long a follower withholds the key shares while it unseals itself."""
 
-WrapNewKey = Callable[[Initialization[str]], Awaitable[Put]]
+WrapNewKey = Callable[[Initialization[str]], Awaitable[Sequence[Put]]]
 
 
 async def initialize_cluster(
@@ -78,7 +78,7 @@ async def initialize_cluster(
     async def wrap_in_time(wrap: WrapNewKey, new: Initialization[str]) -> Sequence[Put]:
         try:
             async with asyncio.timeout(ctx.request.timeout_s / 2):  # a late response would lose the shares
-                return [await wrap(new)]
+                return await wrap(new)
         except (FailedPrecondition, InvalidArgument, TimeoutError):
             warnings.append(_PROVIDER_WARNING)
             return []
@@ -89,11 +89,16 @@ async def initialize_cluster(
         vault_mode = await is_vault_mode(transaction)
         return _encrypt("root_token_pgp_key", [key] if key else [], [token])[0]
 
+    def encrypt_shares(texts: Sequence[str]) -> tuple[str, ...]:
+        encrypted = _encrypt(keys_field, data[keys_field], texts)
+        warnings.extend(Recipients("pgp", tuple(data[keys_field])).find_weaknesses())
+        return encrypted
+
     created, root_token = await seal.initialize(
         shares=shares,
         threshold=threshold,
         bootstrap=create_root_token,
-        encrypt=partial(_encrypt, keys_field, data[keys_field]),
+        encrypt=encrypt_shares,
         auto_unseal=None if wrap_new_key is None else partial(wrap_in_time, wrap_new_key),
     )
     fields = encode_shares(created.texts, vault_api=vault_api, vault_mode=vault_mode)

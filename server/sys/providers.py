@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -12,6 +12,7 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.catalogue import TYPES
+from holdfast.cluster.seal.providers.declarations import BACKUPS_WARNING, Difference
 from holdfast.cluster.seal.providers.health import ProviderStatus
 from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.records import ProviderRecord
@@ -22,6 +23,7 @@ from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.members.forwarding import call_member
+from holdfast.server.provider_enrolment import ProviderEnrolment
 from holdfast.server.sys import sys_mount
 from holdfast.storage.decoding import MALFORMED
 
@@ -56,6 +58,7 @@ class SealProviderPaths:
         calls: PeerCalls,
         wraps: ProviderWraps,
         manager: ProviderManager,
+        enrolment: ProviderEnrolment,
         runtime: Runtime,
     ) -> None:
         self._node_id = node_id
@@ -63,6 +66,7 @@ class SealProviderPaths:
         self._calls = calls
         self._wraps = wraps
         self._manager = manager
+        self._enrolment = enrolment
         serve_member(calls, HEALTH_CALL, self._serve_health, runtime.on_fatal)
 
     def mounts(self) -> Sequence[SystemMount]:
@@ -72,6 +76,8 @@ class SealProviderPaths:
             self._list, "List the auto-unseal providers and their health on each member.", on_leader=False
         )
         test = node_operation(self._test, "Test the auto-unseal provider from this node.", on_leader=False)
+        apply = {Operation.UPDATE: node_operation(self._apply, "Wrap the root key with the provider's declared key.")}
+        finish = {Operation.UPDATE: node_operation(self._finish, "Drop the old wrap without waiting for every member.")}
         provider_operations = {
             Operation.UPDATE: node_operation(self._add, "Add an auto-unseal provider.", _ADD),
             Operation.DELETE: node_operation(self._remove, "Remove an auto-unseal provider."),
@@ -85,6 +91,8 @@ class SealProviderPaths:
                 PathSpec(
                     "{name}/test", {Operation.READ: test}, "Tests an auto-unseal provider.", captures=name, sudo=True
                 ),
+                PathSpec("{name}/apply", apply, "Moves a provider to another key.", captures=name, sudo=True),
+                PathSpec("{name}/finish", finish, "Ends the move to another key.", captures=name, sudo=True),
             )
         ]
 
@@ -100,6 +108,14 @@ class SealProviderPaths:
     async def _remove(self, ctx: ActionContext) -> Response:
         await self._wraps.remove(_name(ctx), timeout_s=ctx.timeout_s)
         return Response()
+
+    async def _apply(self, ctx: ActionContext) -> Response:
+        record = await self._enrolment.apply(_name(ctx), timeout_s=ctx.timeout_s)
+        return Response(data=_provider(record), warnings=(BACKUPS_WARNING,) if record.previous else ())
+
+    async def _finish(self, ctx: ActionContext) -> Response:
+        await self._enrolment.finish(_name(ctx), timeout_s=ctx.timeout_s)
+        return Response(warnings=(BACKUPS_WARNING,))
 
     async def _list(self, ctx: ActionContext) -> Response:
         stored = await self._wraps.stored()
@@ -173,9 +189,9 @@ def provider_health(status: ProviderStatus, *, message: bool) -> dict[str, Any]:
     }
 
 
-def name_differences(statuses: Sequence[ProviderStatus]) -> list[str]:
+def name_differences(differences: Mapping[str, Difference]) -> list[str]:
     """Name the providers and settings in which the node's file differs from the cluster, without their values."""
-    return [f"{status.name} ({', '.join(status.difference.settings)})" for status in statuses if status.difference]
+    return [f"{name} ({', '.join(difference.settings)})" for name, difference in differences.items()]
 
 
 def _for_development(kind: str) -> bool:

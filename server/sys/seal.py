@@ -33,10 +33,11 @@ from holdfast.proto.errors import InvalidArgument
 from holdfast.server.import_status import advise
 from holdfast.server.service.checks import FailedCheck, describe_failures
 from holdfast.server.service.reasons import Reason, explain
+from holdfast.server.settings.initial import describe_ignored
 from holdfast.server.sys import sys_mount
 from holdfast.server.sys.drill import ADVICE as DRILL_ADVICE
 from holdfast.server.sys.initialization import INIT_FIELDS, WrapNewKey, initialize_cluster, wait_until_unsealed
-from holdfast.server.sys.providers import name_differences, provider_health
+from holdfast.server.sys.providers import provider_health
 from holdfast.server.sys.token_ceremony import SHARE
 from holdfast.storage.transaction import Transaction
 
@@ -167,6 +168,8 @@ class SealPaths:
     on_quorum_return: the value of `seal.on_quorum_return`.
     settle: waits briefly until the health of a node that was just unsealed is known.
     reminder: returns the advice to show when nothing is more urgent; may be empty.
+    differing_providers: names the seal providers that are not as declared.
+    ignored_settings: returns the changed settings that apply only to a new cluster.
     differing_settings: returns the cluster settings in which members differ.
     import_state: returns the cluster's import state; "" while it cannot be read.
     in_drill: returns whether the cluster is in a drill.
@@ -190,6 +193,8 @@ class SealPaths:
         health: Callable[[], HealthReport],
         settle: Callable[[], Awaitable[None]],
         reminder: Callable[[], str],
+        differing_providers: Callable[[], list[str]] = list,
+        ignored_settings: Callable[[], list[str]] = list,
         differing_settings: Callable[[], list[str]] = list,
         import_state: Callable[[], str] = lambda: "",
         in_drill: Callable[[], bool] = lambda: False,
@@ -211,6 +216,8 @@ class SealPaths:
         self._health = health
         self._settle = settle
         self._reminder = reminder
+        self._differing_providers = differing_providers
+        self._ignored_settings = ignored_settings
         self._differing_settings = differing_settings
         self._import_state = import_state
         self._in_drill = in_drill
@@ -376,12 +383,14 @@ class SealPaths:
         if consensus.slow_disk:
             advice = f"This node's disk takes {consensus.sync_s * 1000:.0f} ms to sync: check its load and I/O limits."
             step = f"{step} {advice}".strip()
-        if differing_providers := name_differences(providers):
+        if differing_providers := self._differing_providers():
             advice = (
-                f"This node's file differs from the stored seal providers: {', '.join(differing_providers)}. Keep the"
-                " old key enabled: `holdfast operator seal-provider list` and the log show how to move to the new one."
+                f"These seal providers are not as declared: {', '.join(differing_providers)}. Keep the old key"
+                " enabled: `holdfast operator seal-provider list` and this node's log show the next step."
             )
             step = f"{step} {advice}".strip()
+        if report.reason != Reason.INITIALIZING:
+            step = f"{step} {describe_ignored(self._ignored_settings())}".strip()
         failures = self._failed_checks()
         step = f"{step} {describe_failures(failures)}".strip()
         return {

@@ -219,6 +219,7 @@ class FrontEndNode:
                 calls=self.port,
                 wraps=self.sealing.wraps,
                 manager=self.sealing.providers,
+                enrolment=self.sealing.enrolment,
                 runtime=runtime,
             ).mounts(),
             *RaftPaths(

@@ -82,7 +82,8 @@ def add(app: App, kind: str, name: str, priority: int, parameters: tuple[str, ..
 def remove(app: App, name: str) -> None:
     """Remove an auto-unseal provider.
 
-    Its key can no longer unseal any node. The key shares still can.
+    Its key can no longer unseal any node. The key shares still can. If the nodes' files declare the provider, `apply`
+    adds it again.
 
     \b
     Example:
@@ -91,6 +92,42 @@ def remove(app: App, name: str) -> None:
     with app.client() as client:
         client.seal_providers.remove(name)
     app.print_message(f"{name} was removed.")
+
+
+@seal_provider.command(context_settings=SETTINGS)
+@click.argument("name", shell_complete=completers.seal_providers)
+@pass_app
+def apply(app: App, name: str) -> None:
+    """Move a provider to its declared key.
+
+    This confirms a difference between the nodes' files and the cluster that the leader does not apply by itself. A
+    provider that no file declares moves to the current version of its key. The old wrap stays until every member has
+    verified the new one.
+
+    \b
+    Example:
+      holdfast operator seal-provider apply kms
+    """
+    with app.client() as client:
+        client.logical.write(f"sys/seal-provider/{name}/apply", {})
+    app.print_message(f"{name} has a new wrap. Keep any old key enabled while `holdfast status` says so.")
+
+
+@seal_provider.command(context_settings=SETTINGS)
+@click.argument("name", shell_complete=completers.seal_providers)
+@pass_app
+def finish(app: App, name: str) -> None:
+    """Drop a provider's old wrap without waiting.
+
+    A member that cannot use the new key then needs another provider or the unseal keys.
+
+    \b
+    Example:
+      holdfast operator seal-provider finish kms
+    """
+    with app.client() as client:
+        client.logical.write(f"sys/seal-provider/{name}/finish", {})
+    app.print_message(f"{name} has only its newest wrap.")
 
 
 @seal_provider.command("list", context_settings=SETTINGS)

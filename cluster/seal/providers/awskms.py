@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.cluster.seal.providers.contract import (
+    PROBE,
     SOCKET_TIMEOUT_S,
     Binding,
     Health,
@@ -62,6 +63,12 @@ class AwsKmsProvider:
         """Unwrap without a key id: the ciphertext identifies its key, and an alias may have moved to another key."""
         response = self._call("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
         return bytes(response["Plaintext"])
+
+    def is_outdated(self, blob: bytes, binding: Binding) -> bool:
+        """Return whether the alias has moved. KMS itself retains all the versions of one key."""
+        current = self._call("encrypt", KeyId=self._key_id, Plaintext=PROBE, EncryptionContext=binding.context)
+        used = self._call("decrypt", CiphertextBlob=blob, EncryptionContext=binding.context)
+        return current.get("KeyId") != used.get("KeyId")
 
     def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
         """Decrypt what Vault's seal encrypted with the same key."""
@@ -158,4 +165,5 @@ AWSKMS = ProviderType(
     ),
     credentials=AwsKmsCredentials,
     open=_open,
+    versioned=True,
 )

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from holdfast.cluster.seal.providers.contract import (
+    PROBE,
     SOCKET_TIMEOUT_S,
     Binding,
     Health,
@@ -57,13 +58,13 @@ class AzureKeyVaultProvider:
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
         """Unwrap a key. Only the version is taken from the stored key id, so only the configured vault is contacted."""
         del binding
-        try:
-            wrap = msgspec.msgpack.decode(blob, type=_Wrap)
-        except MALFORMED:
-            raise ProviderError(
-                Health.WRONG_KEY, "the stored wrapped key is not an Azure Key Vault ciphertext"
-            ) from None
+        wrap = _decode(blob)
         return self._unwrap(wrap.sealed, wrap.key)
+
+    def is_outdated(self, blob: bytes, binding: Binding) -> bool:
+        """Compare the key versions of this wrap and a new one."""
+        current = _decode(self.wrap(PROBE, binding))
+        return current.key.rpartition("/")[2] != _decode(blob).key.rpartition("/")[2]
 
     def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
         """Decrypt what Vault's seal encrypted with the same key. Older Vault releases stored it in base64url."""
@@ -127,6 +128,13 @@ class AzureKeyVaultProvider:
         return identity.ClientSecretCredential(credentials.tenant_id, credentials.client_id, secret, **options)
 
 
+def _decode(blob: bytes) -> _Wrap:
+    try:
+        return msgspec.msgpack.decode(blob, type=_Wrap)
+    except MALFORMED:
+        raise ProviderError(Health.WRONG_KEY, "the stored wrapped key is not an Azure Key Vault ciphertext") from None
+
+
 def _sdk_missing() -> ProviderError:
     return ProviderError(Health.MISCONFIGURED, "this node lacks Azure's SDK: pip install 'holdfast-secrets[azure]'")
 
@@ -179,4 +187,5 @@ AZUREKEYVAULT = ProviderType(
     ),
     credentials=AzureKeyVaultCredentials,
     open=_open,
+    versioned=True,
 )

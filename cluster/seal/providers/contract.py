@@ -119,6 +119,19 @@ class VaultKeyProvider(Protocol):
         ...
 
 
+@runtime_checkable
+class VersionedProvider(Protocol):
+    """A provider whose key can be rotated while its parameters stay the same."""
+
+    def is_outdated(self, blob: bytes, binding: Binding) -> bool:
+        """Return whether `wrap` would now use another key version than it did for `blob`. Raises ProviderError."""
+        ...
+
+
+PROBE = bytes(32)
+"""What a provider wraps to learn its key's current version, which then needs no further permission."""
+
+
 @dataclass(frozen=True)
 class Parameter:
     """A provider's non-secret setting, stored with the encrypted root key. `check` raises ValueError
@@ -144,6 +157,7 @@ class ProviderType(Generic[C]):
     open: creates a provider from its parameters, this node's credentials and the digest of a credential that was
         rejected earlier.
     development: whether access to the node's files is enough to unseal.
+    versioned: whether `open` returns a VersionedProvider.
     """
 
     name: str
@@ -152,6 +166,7 @@ class ProviderType(Generic[C]):
     credentials: type[C]
     open: Callable[[Mapping[str, str], C, str], Provider]
     development: bool = False
+    versioned: bool = False
 
     def checked(self, settings: Mapping[str, str]) -> dict[str, str]:
         """Validate the parameters and return them with defaults. Raise InvalidArgument naming the invalid one."""

@@ -1,7 +1,9 @@
-"""The providers that a node's file declares, and the warning for one that is stored with other parameters."""
+"""The providers that a node's file declares, and how they differ from the stored ones."""
 
 from __future__ import annotations
 
+import hashlib
+import json
 from collections.abc import Mapping
 
 import msgspec
@@ -13,6 +15,11 @@ from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.proto.errors import InvalidArgument
 
 _COMMAND = "holdfast operator seal-provider"
+
+_LOCATION = ("address", "endpoint", "region", "vault")
+"""The parameters that say where a key is, and not which key it is."""
+
+BACKUPS_WARNING = "Earlier backups still need the old key or their unseal keys."
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,34 +48,62 @@ def _read_declaration(written: Mapping[str, str], entry: Credentials) -> SealDec
     return SealDeclaration(type=kind.name, parameters=parameters, overridden=overridden)
 
 
-def find_difference(declaration: SealDeclaration | None, record: ProviderRecord, advice: str = "") -> Difference | None:
-    """Return how a declaration differs from the stored provider, or None. advice: follows a test of the file's key."""
-    if declaration is None:
-        return None
-    differences = declaration.compare(record.type, record.parameters)
-    if not differences:
-        return None
-    remedy = "Correct the file, and restart the node." if declaration.problem else advice or _advise_test(record.name)
-    message = f"{'; '.join(differences.values())}. Auto-unseal still needs the cluster's key: keep it enabled. {remedy}"
-    return Difference(settings=tuple(differences), message=message)
+def compute_digest(declaration: SealDeclaration) -> str:
+    """Return a digest that is equal for members who declare the same key, even if each pins its own address."""
+    shared = {
+        name: value.rstrip("/") for name, value in declaration.parameters.items() if name not in declaration.overridden
+    }
+    return hashlib.sha256(
+        json.dumps([declaration.type, shared, declaration.problem], sort_keys=True).encode()
+    ).hexdigest()
 
 
-def _advise_test(name: str) -> str:
+def list_routes(declaration: SealDeclaration | None, record: ProviderRecord) -> list[dict[str, str]]:
+    """Return the parameters to unwrap with: the stored ones, the stored key at the file's location, and the file's."""
+    routes = [record.parameters]
+    if declaration is None or declaration.problem or declaration.type != record.type:
+        return routes
+    if not declaration.compare(record.type, record.parameters):
+        return routes
+    key = {name: value for name, value in record.parameters.items() if name not in _LOCATION}
+    location = {name: value for name, value in declaration.parameters.items() if name in _LOCATION}
+    for route in (key | location, dict(declaration.parameters)):
+        if route not in routes:
+            routes.append(route)
+    return routes
+
+
+def find_difference(declaration: SealDeclaration | None, record: ProviderRecord) -> Difference | None:
+    """Return why the cluster still needs another key than the declared one, or None."""
+    if declaration is not None and (differences := declaration.compare(record.type, record.parameters)):
+        remedy = _advise(record.name, declaration)
+        message = f"{'; '.join(differences.values())}. Keep the cluster's key enabled. {remedy}"
+        return Difference(settings=tuple(differences), message=message)
+    if record.previous:
+        message = (
+            "not every member has verified the new wrap yet. Keep the old key enabled until all are unsealed and"
+            f" healthy, or run `{_COMMAND} finish {record.name}`. {BACKUPS_WARNING}"
+        )
+        return Difference(settings=("previous wrap",), message=message)
+    return None
+
+
+def describe_missing(name: str, declaration: SealDeclaration) -> Difference:
+    """Return the difference of a declared provider that the cluster lacks."""
+    cause = declaration.problem or "it was removed by command, or has not passed the leader's test yet"
+    return Difference(settings=("missing",), message=f"the cluster lacks it: {cause}. {_advise(name, declaration)}")
+
+
+def describe_outdated(name: str) -> Difference:
+    """Return the difference of a provider whose key has a version that the leader has not adopted."""
+    message = f"the key has a new version. Keep the old one enabled: `{_COMMAND} apply {name}` moves, or says why not."
+    return Difference(settings=("key version",), message=message)
+
+
+def _advise(name: str, declaration: SealDeclaration) -> str:
+    if declaration.problem:
+        return "Correct the file, and restart the node."
     return (
-        f"To move to the file's key, restart every node with this change, and run `{_COMMAND} test {name}` at each."
-        " It tries that key, and shows the next step."
-    )
-
-
-def advise_repair(problem: str) -> str:
-    """Return the advice for a file whose key has failed its test."""
-    return f"The file's key does not work at this node ({problem}): correct that, and repeat this test."
-
-
-def advise_move(name: str) -> str:
-    """Return the advice for a file whose key has passed its test."""
-    return (
-        "The file's key works at this node. Once it does at every node, have the unseal keys at hand, and run"
-        f" `{_COMMAND} remove {name}`. The leader then adds the provider again from its file: restart no node until"
-        f" `{_COMMAND} test {name}` succeeds. Earlier backups still need the old key or their unseal keys."
+        "The leader applies a change once every member has restarted with it. A difference from before a command or"
+        f" from before feature level 6 waits for `{_COMMAND} apply {name}`, which also names any obstacle."
     )

@@ -58,6 +58,10 @@ class GcpCkmsProvider:
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
         return bytes(self._call("decrypt", binding.aad, ciphertext=blob).plaintext)
 
+    def is_outdated(self, blob: bytes, binding: Binding) -> bool:
+        """Return whether another version is the primary one."""
+        return not self._call("decrypt", binding.aad, ciphertext=blob).used_primary
+
     def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
         """Decrypt what Vault's seal encrypted with the same key."""
         del key_id
@@ -165,4 +169,5 @@ GCPCKMS = ProviderType(
     ),
     credentials=GcpCkmsCredentials,
     open=_open,
+    versioned=True,
 )

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
 from typing import NamedTuple
 
 import msgspec
 
 from holdfast.cluster.seal.providers.contract import Health
-from holdfast.cluster.seal.providers.declarations import Difference, find_difference
+from holdfast.cluster.seal.providers.declarations import Difference
 from holdfast.cluster.seal.providers.records import ProviderList, ProviderRecord
-from holdfast.common.seal_declaration import SealDeclaration
 
 
 class ProviderStatus(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,10 +41,9 @@ class _Row(NamedTuple):
 
 
 class HealthTable:
-    """The status of every provider. declarations: those of the node's file, by name."""
+    """The status of every provider."""
 
-    def __init__(self, declarations: Mapping[str, SealDeclaration] | None = None) -> None:
-        self._declarations = declarations or {}
+    def __init__(self) -> None:
         self._statuses: dict[str, _Row] = {}
 
     @property
@@ -59,7 +56,7 @@ class HealthTable:
         return self._statuses[name].status if name in self._statuses else None
 
     def keep(self, providers: ProviderList) -> None:
-        """Track exactly these providers. The status of a provider whose record was replaced is reset."""
+        """Track exactly these providers. The status of a provider whose wrap was replaced is reset."""
         self._statuses = {record.name: self._seen(record) for record in providers.providers}
 
     def report(
@@ -71,7 +68,7 @@ class HealthTable:
         the last reported one.
         """
         seen = self._statuses.get(record.name)
-        if seen is None or seen.record != record or began_s < seen.began_s:
+        if seen is None or seen.record.wrap != record.wrap or began_s < seen.began_s:
             return False
         before = seen.status
         after = msgspec.structs.replace(
@@ -87,8 +84,7 @@ class HealthTable:
 
     def _seen(self, record: ProviderRecord) -> _Row:
         seen = self._statuses.get(record.name)
-        if seen is not None and seen.record == record:
+        if seen is not None and seen.record.wrap == record.wrap:
             return seen
-        difference = find_difference(self._declarations.get(record.name), record)
-        status = ProviderStatus(name=record.name, type=record.type, priority=record.priority, difference=difference)
+        status = ProviderStatus(name=record.name, type=record.type, priority=record.priority)
         return _Row(record, status, began_s=-math.inf)

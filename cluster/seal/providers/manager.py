@@ -9,7 +9,7 @@ changes are logged.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 
 import msgspec
@@ -19,13 +19,17 @@ from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
-from holdfast.cluster.seal.providers.declarations import advise_move, advise_repair, find_difference
+from holdfast.cluster.seal.providers.declarations import (
+    Difference,
+    describe_missing,
+    describe_outdated,
+    find_difference,
+)
 from holdfast.cluster.seal.providers.health import HealthTable, ProviderStatus
 from holdfast.cluster.seal.providers.records import PROVIDERS_KEY, ProviderList, ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderWraps
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
-from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.proto.errors import FailedPrecondition, Fatal, NotFound, Unavailable
 
 CHECKS_AT_ONCE = 2
@@ -39,7 +43,6 @@ class ProviderManager:
 
     interval_s: the time between checks, with 25% jitter.
     on_unsealed: called with the name and type of the provider that unsealed the node. Must not block.
-    declarations: the providers in the node's file, which are compared with the stored ones.
     """
 
     def __init__(
@@ -51,7 +54,6 @@ class ProviderManager:
         interval_s: float,
         runtime: Runtime,
         on_unsealed: Callable[[str, str], None],
-        declarations: Mapping[str, SealDeclaration] | None = None,
     ) -> None:
         self._wraps = wraps
         self._seal = seal
@@ -59,8 +61,13 @@ class ProviderManager:
         self._interval_s = interval_s
         self._runtime = runtime
         self._on_unsealed = on_unsealed
-        self._declarations = declarations or {}
-        self._table = HealthTable(declarations)
+        self._table = HealthTable()
+        self.differences: dict[str, Difference] = {}
+        """The providers that are not as this node's file declares them, or that still need an old key."""
+        self.verified: dict[str, bytes] = {}
+        """The wrap that each provider decrypted in its last check. Unsealing may use an older one instead."""
+        self._outdated: dict[str, bytes] = {}
+        """Each provider's wrap that this node, as the leader, found to be under an old key version."""
         self._wake = asyncio.Event()
         self._tasks = Tasks()
         self._checks: list[asyncio.Task[None]] = []
@@ -70,7 +77,7 @@ class ProviderManager:
     @property
     def statuses(self) -> Sequence[ProviderStatus]:
         """The status of every provider on this node, in the order in which they are tried."""
-        return self._table.statuses
+        return tuple(map(self._with_difference, self._table.statuses))
 
     def start(self) -> None:
         """Start the periodic checks. Call once, after the seal is loaded."""
@@ -86,7 +93,7 @@ class ProviderManager:
         await self._tasks.cancel_all()
 
     async def test(self, name: str) -> ProviderStatus:
-        """Check one provider now, and also the key in the node's file if that differs. Raises NotFound."""
+        """Check one provider now. Raises NotFound."""
         record = (await self._refresh()).find(name)
         if record is None:
             raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
@@ -94,16 +101,14 @@ class ProviderManager:
         status = self._table.find(name)
         if status is None:
             raise NotFound("the seal provider was removed during the test")
-        declaration = self._declarations.get(name)
-        if status.difference is None or declaration is None or declaration.problem:
-            return status
-        try:
-            await self._wraps.try_key(name, declaration.type, declaration.parameters)
-        except ProviderError as error:
-            advice = advise_repair(error.message)
-        else:
-            advice = advise_move(name)
-        return msgspec.structs.replace(status, difference=find_difference(declaration, record, advice))
+        return self._with_difference(status)
+
+    async def check_version(self, record: ProviderRecord) -> bool:
+        """Return whether a provider's key has a new version, which is a difference. Raises ProviderError."""
+        is_outdated = await self._wraps.is_outdated(record)
+        self._outdated[record.name] = record.wrap if is_outdated else b""
+        await self._refresh()
+        return is_outdated
 
     async def unseal(self, wanted: Callable[[], bool]) -> None:
         """Try the providers in order until one unseals the node or `wanted` returns False.
@@ -156,13 +161,27 @@ class ProviderManager:
 
     async def _refresh(self) -> ProviderList:
         providers = await self._wraps.stored()
-        logged = {status.name: status.difference for status in self.statuses}
         self._table.keep(providers)
-        for status in self.statuses:
-            if status.difference is not None and status.difference != logged.get(status.name):
-                _log.warning("seal_provider_differs", provider=status.name, message=status.difference.message)
+        logged = self.differences
+        self.differences = dict(self._find_differences(providers))
+        for name, difference in self.differences.items():
+            if difference != logged.get(name):
+                _log.warning("seal_provider_differs", provider=name, message=difference.message)
         self._wraps.keep(providers)
         return providers
+
+    def _find_differences(self, providers: ProviderList) -> Iterator[tuple[str, Difference]]:
+        for record in providers.providers:
+            if difference := find_difference(self._wraps.declarations.get(record.name), record):
+                yield record.name, difference
+            elif self._outdated.get(record.name) == record.wrap:
+                yield record.name, describe_outdated(record.name)
+        for name, declaration in self._wraps.declarations.items():
+            if self._seal.initialized and providers.find(name) is None:
+                yield name, describe_missing(name, declaration)
+
+    def _with_difference(self, status: ProviderStatus) -> ProviderStatus:
+        return msgspec.structs.replace(status, difference=self.differences.get(status.name))
 
     async def _check_all(self, providers: ProviderList) -> None:
         """Check every provider. Sealing cancels the checks, so that a sealed node receives no wrapping key."""
@@ -193,8 +212,10 @@ class ProviderManager:
             await self._wraps.check(record)
         except ProviderError as error:
             if (await self._wraps.stored()).find(record.name) == record:  # otherwise it was replaced or removed
+                self.verified.pop(record.name, None)
                 self._report(record, error.health, error.message, began_s)
         else:
+            self.verified[record.name] = record.wrap
             self._report(record, Health.HEALTHY, "", began_s)
 
     def _report(self, record: ProviderRecord, health: Health, message: str, began_s: float) -> None:

@@ -52,12 +52,13 @@ class ProviderProcesses:
 
     async def run(self, order: ProviderRequest) -> bytes:
         name = order.name
+        token_label = order.parameters.get("token", "")
         # A key service and its login service are two names, and a dead name server delays each by five seconds.
         timeout_s = self._timeout_s if order.type in _LOCAL_TYPES else 2 * self._timeout_s
         try:
             async with asyncio.timeout(timeout_s), self._turns.setdefault(name, asyncio.Lock()):
                 order = msgspec.structs.replace(
-                    order, spent=self._spent.of(name), seconds=timeout_s, address_file=self._address_file
+                    order, spent=self._spent.of(name, token_label), seconds=timeout_s, address_file=self._address_file
                 )
                 answer, code = await self._process(order)
         except TimeoutError:
@@ -75,7 +76,7 @@ class ProviderProcesses:
             )
         if answer is None:
             raise ProviderError(Health.FAILED, "the provider's worker process sent an invalid response")
-        self._spent.remember(name, answer.spent)
+        self._spent.remember(name, answer.spent, token_label)
         return answer.result()
 
     def keep(self, names: Collection[str]) -> None:

@@ -22,7 +22,15 @@ PROVIDERS_MAX = 16
 PRIORITY_MAX = 1000
 
 
-class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class PreviousWrap(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The root key under a key that the provider used before."""
+
+    type: str
+    parameters: dict[str, str]
+    wrap: bytes
+
+
+class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One provider's record. It contains no secret.
 
     priority: 1 to PRIORITY_MAX; the lowest is tried first.
@@ -38,6 +46,17 @@ class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     wrap: bytes
     enrolled_ms: int
     enrolled_by: str
+    previous: tuple[PreviousWrap, ...] = ()
+    """The wraps that stay until every member has verified `wrap`, newest first. Needs feature level 6."""
+
+    def list_wraps(self) -> list[ProviderRecord]:
+        """Return a record for each wrap, in the order in which they are tried."""
+        return [self, *(msgspec.structs.replace(self, **msgspec.structs.asdict(old)) for old in self.previous)]
+
+    def succeeded_by(self, new: ProviderRecord) -> ProviderRecord:
+        """Return `new` with this record's priority, its wrap, and the last wrap that every member has verified."""
+        own = PreviousWrap(type=self.type, parameters=self.parameters, wrap=self.wrap)
+        return msgspec.structs.replace(new, priority=self.priority, previous=(own, *self.previous[-1:]))
 
     def binding(self, cluster_id: str) -> Binding:
         """Return the cluster id and the provider's type and name, which the encrypted root key is bound to."""
@@ -57,6 +76,10 @@ class ProviderList(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Return a copy with the provider added."""
         assert self.find(record.name) is None
         return ProviderList(tuple(sorted((*self.providers, record), key=lambda each: (each.priority, each.name))))
+
+    def with_replaced(self, record: ProviderRecord) -> ProviderList:
+        """Return a copy with this record instead of any of the same name."""
+        return self.without(record.name).with_added(record)
 
     def without(self, name: str) -> ProviderList:
         """Return a copy without the provider."""

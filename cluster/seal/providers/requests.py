@@ -14,6 +14,11 @@ from holdfast.cluster.seal.providers.contract import Binding, Health, ProviderEr
 from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.storage.redacted import Redacted
 
+ProviderOperation = Literal["wrap", "unwrap", "compare_version"]
+
+OUTDATED = b"outdated"
+"""The result of `compare_version` if the key has a new version. Otherwise the result is empty."""
+
 
 class ProviderRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A request for one call to an auto-unseal provider.
@@ -25,7 +30,7 @@ class ProviderRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     type: str
     parameters: dict[str, str]
     credentials: Credentials
-    operation: Literal["wrap", "unwrap"]
+    operation: ProviderOperation
     data: bytes
     binding: Binding
     spent: str = ""

@@ -21,6 +21,7 @@ from urllib.parse import quote, urlsplit
 
 from holdfast.cluster.seal.providers.contract import (
     CALL_TIMEOUT_S,
+    PROBE,
     SOCKET_TIMEOUT_S,
     Binding,
     Health,
@@ -59,6 +60,10 @@ class TransitProvider:
 
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
         return self._decrypt(blob, {"associated_data": _base64(binding.aad)})
+
+    def is_outdated(self, blob: bytes, binding: Binding) -> bool:
+        """Compare the prefixes, such as `vault:v2`, of this ciphertext and a new one."""
+        return self.wrap(PROBE, binding).rpartition(b":")[0] != blob.rpartition(b":")[0]
 
     def unwrap_vault_key(self, ciphertext: bytes, key_id: str) -> bytes:
         """Decrypt what Vault's seal encrypted with the same key."""
@@ -223,4 +228,5 @@ TRANSIT = ProviderType(
     ),
     credentials=TransitCredentials,
     open=_open,
+    versioned=True,
 )

@@ -16,10 +16,10 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.seal.providers.catalogue import TYPES
-from holdfast.cluster.seal.providers.contract import Health, ProviderError
+from holdfast.cluster.seal.providers.contract import Health, ProviderError, VersionedProvider
 from holdfast.cluster.seal.providers.process_hardening import guard_memory, own_output
 from holdfast.cluster.seal.providers.references import with_references_resolved
-from holdfast.cluster.seal.providers.requests import ProviderRequest, ProviderResponse
+from holdfast.cluster.seal.providers.requests import OUTDATED, ProviderRequest, ProviderResponse
 from holdfast.common.network.libraries import route_urllib3
 from holdfast.common.network.resolver import SERVER_NAMES
 
@@ -30,6 +30,9 @@ def call_provider(order: ProviderRequest) -> ProviderResponse:
     """Call the provider, and convert any exception into an error response."""
     try:
         provider = TYPES[order.type].open(order.parameters, with_references_resolved(order.credentials), order.spent)
+        if order.operation == "compare_version":
+            is_outdated = isinstance(provider, VersionedProvider) and provider.is_outdated(order.data, order.binding)
+            return ProviderResponse(data=OUTDATED if is_outdated else b"")
         call = provider.wrap if order.operation == "wrap" else provider.unwrap
         return ProviderResponse(data=call(order.data, order.binding))
     except ProviderError as error:

@@ -17,23 +17,25 @@ and a keyring rotation change neither the root key nor the wraps.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Literal, Never
+from typing import Any, NamedTuple, Never
 
 import msgspec
 
 from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.cluster.seal.providers import envelope, records
+from holdfast.cluster.seal.providers import baselines, envelope, records
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import (
     NAME_PATTERN,
     NAME_RULE,
+    PROBE,
     Binding,
     Health,
     ProviderError,
     ProviderType,
 )
 from holdfast.cluster.seal.providers.credentials import Credentials
+from holdfast.cluster.seal.providers.declarations import list_routes
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.records import (
     PRIORITY_MAX,
@@ -42,9 +44,10 @@ from holdfast.cluster.seal.providers.records import (
     ProviderList,
     ProviderRecord,
 )
-from holdfast.cluster.seal.providers.requests import ProviderCalls, ProviderRequest
+from holdfast.cluster.seal.providers.requests import OUTDATED, ProviderCalls, ProviderOperation, ProviderRequest
 from holdfast.cluster.seal.records import KEYRING_KEY
 from holdfast.cluster.seal.seal import SEAL_TYPE, SealManager
+from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -54,6 +57,7 @@ from holdfast.proto.errors import (
     NotFound,
 )
 from holdfast.storage.batch import Batch, Precondition, Put, Record
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import KEY_BYTES, Keyring
 from holdfast.storage.redacted import Redacted
 
@@ -67,6 +71,20 @@ class Spec(msgspec.Struct, frozen=True, kw_only=True):
     parameters: Mapping[str, str]
 
 
+class ProviderView(NamedTuple):
+    """The stored providers. A change that was decided on a view conflicts if they have changed since."""
+
+    providers: ProviderList
+    revision: int
+
+    def require(self, name: str) -> ProviderRecord:
+        """Return a provider. Raises NotFound."""
+        record = self.providers.find(name)
+        if record is None:
+            raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
+        return record
+
+
 class Renewal(Redacted, frozen=True):
     """The writes and preconditions to include in the batch that replaces the root key."""
 
@@ -77,7 +95,7 @@ class Renewal(Redacted, frozen=True):
 class ProviderWraps:
     """Manages the copies of the root key that the auto-unseal providers encrypt (their wraps).
 
-    `credentials` returns this node's node.yaml entry for a provider name, or None.
+    `credentials` returns this node's node.yaml entry for a provider name, or None. `declarations` are that file's keys.
     """
 
     def __init__(
@@ -89,7 +107,9 @@ class ProviderWraps:
         credentials: Callable[[str], Credentials | None],
         runtime: Runtime,
         calls: ProviderCalls | None = None,
+        declarations: Mapping[str, SealDeclaration] | None = None,
     ) -> None:
+        self.declarations = declarations or {}
         self._seal = seal
         self._consensus = consensus
         self._node_id = node_id
@@ -97,9 +117,16 @@ class ProviderWraps:
         self._runtime = runtime
         self._calls = calls or ProviderProcesses()
 
+    async def read(self) -> ProviderView:
+        """Return the providers in the local state, in order to change them. Raises Corruption."""
+        record = await self._consensus.get(PROVIDERS_KEY)
+        if record is None:
+            return ProviderView(ProviderList(), 0)
+        return ProviderView(records.decode(record.value), record.revision)
+
     async def stored(self) -> ProviderList:
         """Return the providers in the local state, in the order in which they are tried. Raises Corruption."""
-        return (await self._read())[0]
+        return (await self.read()).providers
 
     async def add(self, spec: Spec, *, timeout_s: float) -> ProviderRecord:
         """Wrap the root key with a provider, verify that it unwraps, and store the wrap. Needs an unsealed leader.
@@ -107,11 +134,21 @@ class ProviderWraps:
         Raises InvalidArgument; AlreadyExists; FailedPrecondition if the provider fails (details["health"]) or
         PROVIDERS_MAX is reached; Conflict if keys or providers changed concurrently; Sealed; or an error of `propose`.
         """
-        parameters = _checked(spec)
-        providers, revision = await self._read()
-        if providers.find(spec.name) is not None:
+        _checked(spec)
+        view = await self.read()
+        if view.providers.find(spec.name) is not None:
             raise AlreadyExists(f"a provider named {spec.name} already exists: remove it first, or choose another name")
-        if len(providers.providers) >= PROVIDERS_MAX:
+        return await self.enrol(view, spec, baselines.UNKNOWN, timeout_s=timeout_s)
+
+    async def enrol(self, view: ProviderView, spec: Spec, baseline: str, *, timeout_s: float) -> ProviderRecord:
+        """Like `add`, but an existing provider gets the new wrap and retains its old one. baseline: see `baselines`."""
+        parameters = _checked(spec)
+        providers = view.providers
+        old = providers.find(spec.name)
+        if old is not None:
+            level = await baselines.read_level(self._consensus)
+            level.require(FeatureLevel.V0_7, "Moving a seal provider to another key")
+        elif len(providers.providers) >= PROVIDERS_MAX:
             raise FailedPrecondition(f"the maximum of {PROVIDERS_MAX} providers is reached: remove one first")
         binding = Binding(cluster_id=self._cluster_id, name=spec.name, type=spec.type)
         _ = self._seal.barrier  # raises Sealed before the provider is called
@@ -126,9 +163,20 @@ class ProviderWraps:
             )
         )
         record = self._make_record(spec, parameters, wrap)
-        checks = (Precondition(PROVIDERS_KEY, revision), Precondition(KEYRING_KEY, keyring.revision))
-        await self._store(providers.with_added(record), checks, timeout_s=timeout_s)
+        if old is not None:
+            record = old.succeeded_by(record)
+        puts = (_put(providers.with_replaced(record)), *await baselines.prepare(self._consensus, spec.name, baseline))
+        await self._commit(view, puts, Precondition(KEYRING_KEY, keyring.revision), timeout_s=timeout_s)
         return record
+
+    async def drop_previous(self, view: ProviderView, record: ProviderRecord, *, timeout_s: float) -> None:
+        """Delete a provider's previous wraps. Raises Conflict, or an error of `propose`."""
+        providers = view.providers.with_replaced(msgspec.structs.replace(record, previous=()))
+        await self._commit(view, (_put(providers),), timeout_s=timeout_s)
+
+    async def set_baseline(self, view: ProviderView, name: str, digest: str | None, *, timeout_s: float) -> None:
+        """Record what the members declare, and change no provider. Raises Conflict, or an error of `propose`."""
+        await self._commit(view, await baselines.prepare(self._consensus, name, digest), timeout_s=timeout_s)
 
     async def wrap_first_key(self, specs: Sequence[Spec], cluster_id: str, root_key: bytes) -> Put:
         """Return the providers' record for the batch that initializes a cluster.
@@ -145,7 +193,7 @@ class ProviderWraps:
                 raise _rejected(spec.name, error) from None
             wrap = envelope.seal(root_key, wrapping_key, sealed_key, binding, self._runtime.random_bytes)
             providers = providers.with_added(self._make_record(spec, parameters, wrap))
-        return Put(PROVIDERS_KEY, records.encode(providers))
+        return _put(providers)
 
     def _make_record(self, spec: Spec, parameters: dict[str, str], wrap: bytes) -> ProviderRecord:
         return ProviderRecord(
@@ -165,21 +213,27 @@ class ProviderWraps:
         """
         if name == SEAL_TYPE:
             raise _shamir_is_built_in()
-        providers, revision = await self._read()
-        if providers.find(name) is None:
-            raise NotFound("there is no such seal provider: `holdfast operator seal-provider list` shows them")
-        await self._store(providers.without(name), (Precondition(PROVIDERS_KEY, revision),), timeout_s=timeout_s)
+        view = await self.read()
+        view.require(name)
+        puts = (_put(view.providers.without(name)), *await baselines.prepare(self._consensus, name, baselines.UNKNOWN))
+        await self._commit(view, puts, timeout_s=timeout_s)
 
     async def recover(self, record: ProviderRecord) -> bytes:
         """Decrypt the root key with an auto-unseal provider, without verifying it against the keyring.
 
-        Raises ProviderError.
+        Its previous wraps are tried too. Raises the ProviderError of the newest one.
         """
-        wrapping_key, binding = await self._wrapping_key(record)
-        return envelope.unseal(record.wrap, wrapping_key, binding)
+        failures = []
+        for candidate in record.list_wraps():
+            try:
+                wrapping_key, binding = await self._wrapping_key(candidate)
+                return envelope.unseal(candidate.wrap, wrapping_key, binding)
+            except ProviderError as error:
+                failures.append((error.health, error.message))  # the error's frames may hold a key
+        raise ProviderError(*failures[0])
 
     async def check(self, record: ProviderRecord) -> None:
-        """Verify that an auto-unseal provider decrypts its copy of the root key, and that this key decrypts the
+        """Verify that an auto-unseal provider decrypts its newest wrap, and that the root key in it decrypts the
         keyring.
 
         Raises ProviderError; Sealed if the node was sealed meanwhile and must not see the root key; or Corruption if
@@ -195,9 +249,19 @@ class ProviderWraps:
                 " add it again",
             )
 
-    async def try_key(self, name: str, kind: str, parameters: Mapping[str, str]) -> None:
-        """Verify that a provider's key wraps and unwraps random bytes, and store nothing. Raises ProviderError."""
-        await self._sealed_key(parameters, Binding(cluster_id=self._cluster_id, name=name, type=kind))
+    async def is_outdated(self, record: ProviderRecord) -> bool:
+        """Return whether a new wrap would use a newer version of the provider's key. Raises ProviderError."""
+        if record.type not in TYPES or not TYPES[record.type].versioned:
+            return False
+        binding = record.binding(self._cluster_id)
+        if (
+            await self._call("compare_version", envelope.sealed_key(record.wrap), record.parameters, binding)
+            != OUTDATED
+        ):
+            return False
+        # A service that does not report versions makes every wrap look outdated, even a new one.
+        probe = await self._call("wrap", PROBE, record.parameters, binding)
+        return await self._call("compare_version", probe, record.parameters, binding) != OUTDATED
 
     async def renewed(self, root_key: bytes) -> Renewal:
         """Wrap a new root key with every provider, for the batch that rotates the root key. Leader only.
@@ -206,12 +270,17 @@ class ProviderWraps:
         decrypt the new one. If a provider fails, raise FailedPrecondition with its name. It could not unseal the
         cluster after the rotation, so the operator must remove it first.
         """
-        providers, revision = await self._read()
+        providers, revision = await self.read()
         checks = (Precondition(PROVIDERS_KEY, revision),)
         if not providers.providers:
             return Renewal((), checks)
         renewed = []
         for record in providers.providers:
+            if record.previous:
+                raise FailedPrecondition(
+                    f"nothing was changed, because not every member has verified the new key of provider {record.name}:"
+                    f" wait for that, or run `holdfast operator seal-provider finish {record.name}`"
+                )
             binding = record.binding(self._cluster_id)
             try:
                 wrapping_key, sealed_key = await self._sealed_key(record.parameters, binding)
@@ -219,19 +288,15 @@ class ProviderWraps:
                 raise _rejected(record.name, error) from None
             wrap = envelope.seal(root_key, wrapping_key, sealed_key, binding, self._runtime.random_bytes)
             renewed.append(msgspec.structs.replace(record, wrap=wrap))
-        return Renewal((Put(PROVIDERS_KEY, records.encode(ProviderList(tuple(renewed)))),), checks)
+        return Renewal((_put(ProviderList(tuple(renewed))),), checks)
 
     def keep(self, providers: ProviderList) -> None:
-        """Discard the state of providers that were removed."""
-        self._calls.keep([record.name for record in providers.providers])
+        """Discard the state of providers that are neither stored nor declared."""
+        self._calls.keep([*self.declarations, *(record.name for record in providers.providers)])
 
     @property
     def _cluster_id(self) -> str:
         return self._seal.status().cluster_id
-
-    async def _read(self) -> tuple[ProviderList, int]:
-        record = await self._consensus.get(PROVIDERS_KEY)
-        return (ProviderList(), 0) if record is None else (records.decode(record.value), record.revision)
 
     async def _keyring(self) -> Record:
         record = await self._consensus.get(KEYRING_KEY)
@@ -239,10 +304,8 @@ class ProviderWraps:
             raise Corruption("the keyring is missing from this node's state: restore the node from its peers")
         return record
 
-    async def _store(
-        self, providers: ProviderList, preconditions: tuple[Precondition, ...], *, timeout_s: float
-    ) -> None:
-        batch = Batch(puts=(Put(PROVIDERS_KEY, records.encode(providers)),), preconditions=preconditions)
+    async def _commit(self, view: ProviderView, puts: tuple[Put, ...], *more: Precondition, timeout_s: float) -> None:
+        batch = Batch(puts=puts, preconditions=(Precondition(PROVIDERS_KEY, view.revision), *more))
         if isinstance(await self._consensus.propose(batch, timeout_s=timeout_s), Conflicted):
             raise Conflict(
                 "the cluster's keys or providers were changed concurrently: list the providers and try again"
@@ -267,10 +330,16 @@ class ProviderWraps:
     async def _wrapping_key(self, record: ProviderRecord) -> tuple[bytes, Binding]:
         binding = record.binding(self._cluster_id)
         sealed_key = envelope.sealed_key(record.wrap)
-        return await self._call("unwrap", sealed_key, record.parameters, binding), binding
+        failures = []
+        for parameters in list_routes(self.declarations.get(record.name), record):
+            try:
+                return await self._call("unwrap", sealed_key, parameters, binding), binding
+            except ProviderError as error:
+                failures.append((error.health, error.message))
+        raise ProviderError(*failures[0])
 
     async def _call(
-        self, operation: Literal["wrap", "unwrap"], data: bytes, parameters: Mapping[str, str], binding: Binding
+        self, operation: ProviderOperation, data: bytes, parameters: Mapping[str, str], binding: Binding
     ) -> bytes:
         kind = TYPES.get(binding.type)
         if kind is None:
@@ -304,6 +373,10 @@ class ProviderWraps:
 
     def __reduce__(self) -> Never:
         raise TypeError("an object that holds keys is never copied or serialised")
+
+
+def _put(providers: ProviderList) -> Put:
+    return Put(PROVIDERS_KEY, records.encode(providers))
 
 
 def _checked(spec: Spec) -> dict[str, str]:

@@ -20,6 +20,9 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "cluster.seal.providers.baselines:Baselines": "`prepare` writes nothing below level 6",
+    "cluster.seal.providers.records:PreviousWrap": "`ProviderWraps.enrol` replaces no wrap below level 6",
+    "cluster.seal.providers.records:ProviderRecord.previous": "`ProviderWraps.enrol` replaces no wrap below level 6",
     "engines.transit.keyring:Key.counter_kdf": "`check_restorable` rejects such a key below level 6",
     "engines.transit.keyring:Key.duplicates_dismissed_through": "a dismissal is rejected below level 6",
 }
@@ -36,6 +39,8 @@ NOT_STORED: set[str] = {
     "server.purge_hold:_Saved",
     "cluster.seal.providers.declarations:Difference",
     "cluster.seal.providers.health:ProviderStatus",
+    "cluster.seal.providers.requests:ProviderRequest",
+    "server.provider_enrolment:MemberReport",
 }
 """The new or changed types that are only messages, settings or values in memory."""
 

@@ -36,7 +36,7 @@ PATHS = {
         "", "config", "keyring", "keyring/config", "root/init", "root/update", "root/verify",
     ],
     "sys/seal": [""],
-    "sys/seal-provider": ["", "{name}", "{name}/test"],
+    "sys/seal-provider": ["", "{name}", "{name}/test", "{name}/apply", "{name}/finish"],
     "sys/seal-status": [""],
     "sys/step-down": [""],
     "sys/storage/raft": [
