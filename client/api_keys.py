@@ -30,12 +30,14 @@ class Keys:
         pgp_keys: Sequence[str] = (),
         age_recipients: Sequence[str] = (),
         rotate_root_key: bool = False,
+        backup: bool = False,
     ) -> RekeyStatus:
         """Start a rekey, which generates new key shares.
 
         verify: require a threshold of the new shares to be submitted before they become active.
         pgp_keys, age_recipients: public keys to encrypt the new shares to, one per share.
         rotate_root_key: also replace the root key, which invalidates all batch tokens. Implies `verify`.
+        backup: also store the shares, encrypted to `pgp_keys`, at sys/rekey/backup.
 
         Raises FailedPrecondition if a rekey is already in progress, or if the root key cannot be rotated.
 
@@ -49,6 +51,7 @@ class Keys:
                 pgp_keys=pgp_keys,
                 age_recipients=age_recipients,
                 rotate_root_key=rotate_root_key,
+                backup=backup,
             )
         )
 

@@ -17,6 +17,7 @@ class RekeyStatus:
     verification_progress: the number of new shares submitted towards `threshold`.
     rotate_root_key: whether the new shares are for a new root key.
     sealed_nodes: when a root key rotation completes, the nodes that have not received the new root key.
+    warnings: when a rekey starts, what to consider before submitting shares.
     """
 
     set_id: str
@@ -32,6 +33,7 @@ class RekeyStatus:
     fingerprints: tuple[str, ...] = ()
     rotate_root_key: bool = False
     sealed_nodes: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True)

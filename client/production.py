@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple
 
 from holdfast.client.sync import Client
-from holdfast.proto.errors import HoldfastError, NotFound
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 
 _SCHEDULES = "sys/storage/raft/snapshot-auto"
 _CLOCK_SKEW_S_MAX = 60
@@ -58,7 +58,21 @@ def _check_quorum(cluster: Cluster) -> Verdict:
 
 def _check_unseal_keys(cluster: Cluster) -> Verdict:
     status = cluster.client.sys.seal_status()
-    return judge_unseal_keys(status.threshold, status.shares)
+    return _check_stored_keys(cluster) or judge_unseal_keys(status.threshold, status.shares)
+
+
+def _check_stored_keys(cluster: Cluster) -> Verdict | None:
+    """Warn if the stored unseal keys are outdated, or a holder has several."""
+    remedy = "holdfast operator rekey -init -pgp-keys=FILES, with a different holder for each key"
+    try:
+        holders = cluster.read("sys/init/keys")["fingerprints"]
+    except (NotFound, PermissionDenied) as error:  # a release without the route applies the policies to it
+        if "outdated_set_id" in error.details:
+            return Verdict("warn", "the stored unseal keys are outdated, so new backups contain none that work", remedy)
+        return None
+    if repeated := sorted({holder for holder in holders if holders.count(holder) > 1}):
+        return Verdict("warn", f"several unseal keys are encrypted to {', '.join(repeated)}", remedy)
+    return None
 
 
 def judge_unseal_keys(threshold: int, count: int) -> Verdict:

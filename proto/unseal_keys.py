@@ -48,5 +48,9 @@ def decode(record: bytes | None, set_id: str) -> EncryptedUnsealKeys:
     except (ValueError, LookupError, TypeError):
         raise FailedPrecondition("the stored unseal keys are damaged: read them from another backup") from None
     if keys.set_id != set_id:
-        raise NotFound("a rekey without a backup has replaced the stored unseal keys: use the keys that it returned")
+        raise NotFound(
+            "the last rekey did not store its unseal keys: use the keys that it returned, and rekey to OpenPGP keys to"
+            " store them again",
+            details={"outdated_set_id": keys.set_id},
+        )
     return keys

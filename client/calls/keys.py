@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
@@ -36,6 +37,7 @@ def rekey_init(
     pgp_keys: Sequence[str],
     age_recipients: Sequence[str],
     rotate_root_key: bool = False,
+    backup: bool = False,
 ) -> Call[RekeyStatus]:
     """Build the call that starts a rekey."""
     request = pb.RekeyInitRequest(
@@ -45,8 +47,9 @@ def rekey_init(
         pgp_keys=[text(key, name="pgp_keys") for key in pgp_keys],
         age_recipients=[text(key, name="age_recipients") for key in age_recipients],
         rotate_root_key=rotate_root_key,
+        backup=backup,
     )
-    return _SERVICE.call("RekeyInit", _root_rotation if rotate_root_key else _rekey, Effect.ONCE, request)
+    return _SERVICE.call("RekeyInit", partial(_started, request), Effect.ONCE, request)
 
 
 def rekey_status() -> Call[RekeyStatus]:
@@ -142,17 +145,22 @@ def _rekey(response: Any) -> RekeyStatus:
     return _state(response.state)
 
 
-def _root_rotation(response: pb.RekeyInitResponse) -> RekeyStatus:
-    if not response.state.rotate_root_key:
+def _started(request: pb.RekeyInitRequest, response: pb.RekeyInitResponse) -> RekeyStatus:
+    if request.backup and not response.backup:
+        raise FailedPrecondition(
+            "the server is too old to store a backup for this client, and has started a rekey without one: cancel it"
+            " with `holdfast operator rekey -cancel`, and upgrade every node"
+        )
+    if request.rotate_root_key and not response.state.rotate_root_key:
         raise FailedPrecondition(
             "the server is too old to rotate the root key, and has started an ordinary rekey: cancel it with"
             " `holdfast operator rekey -cancel`, and upgrade every node"
         )
-    return _state(response.state)
+    return _state(response.state, tuple(response.warnings))
 
 
-def _state(state: pb.RekeyState) -> RekeyStatus:
-    return result(RekeyStatus, state, shares=state.secret_shares, threshold=state.secret_threshold)
+def _state(state: pb.RekeyState, warnings: tuple[str, ...] = ()) -> RekeyStatus:
+    return result(RekeyStatus, state, shares=state.secret_shares, threshold=state.secret_threshold, warnings=warnings)
 
 
 def _step(response: pb.RekeyUpdateResponse) -> RekeyStatus | NewShares:

@@ -286,6 +286,27 @@ class Rekey:
         async with self._lock:
             view = await self._store.open()
             view.transaction.delete(BACKUP_PATH)
+            await self._commit(view)
+
+    async def stores_keys(self) -> bool:
+        """Return whether every rekey to OpenPGP keys stores them for `sys/init/keys`."""
+        return await _stores_keys(await self._store.open())
+
+    async def start_storing_keys(self) -> None:
+        """Store the backup's keys for `sys/init/keys`. Raises FailedPrecondition if there is no current backup."""
+        async with self._lock:
+            view = await self._store.open()
+            view.feature_level.require(FeatureLevel.V0_6, "Storing the unseal keys")
+            backup = await self.backup()
+            if backup is None:
+                raise FailedPrecondition(f"there are no encrypted keys to store: run `{_BEGIN} -pgp-keys=... -backup`")
+            if not await self._store.commit(view, more=_store_keys(backup, view.config.threshold)):
+                raise Conflict("the unseal keys were changed concurrently: try again")
+
+    async def stop_storing_keys(self) -> None:
+        """Delete the keys of `sys/init/keys`. Later rekeys store none."""
+        async with self._lock:
+            view = await self._store.open()
             view.transaction.delete_in_clear(unseal_keys.RECORD_KEY)
             await self._commit(view)
 
@@ -336,7 +357,7 @@ class Rekey:
         texts = share_set.texts if recipients is None else recipients.encrypt(share_set.texts)
         pending_nonce = self._nonce() if record.verify else ""
         backup = None
-        if record.backup and recipients is not None:
+        if recipients is not None and (record.backup or (recipients.kind == "pgp" and await _stores_keys(view))):
             fingerprints = recipients.fingerprints()
             backup = ShareBackup(nonce=record.nonce, set_id=config.set_id.hex(), fingerprints=fingerprints, texts=texts)
         for _ in range(_ATTEMPTS_MAX):
@@ -397,21 +418,15 @@ class Rekey:
     async def _finish(self, view: CeremonyView[RekeyRecord], backup: ShareBackup | None) -> Batch:
         """End the rekey in the transaction that activates its shares.
 
-        Return the write that replaces a self-initialized cluster's stored unseal keys, for the same commit.
+        Return the write that replaces the stored unseal keys, if the cluster has any, for the same commit.
         """
         self._store.delete(view)
         if backup is None:
             return Batch()
-        view.transaction.put(BACKUP_PATH, encode_after_format(backup))
-        if await view.transaction.get_in_clear(unseal_keys.RECORD_KEY) is None:
-            return Batch()
-        keys = unseal_keys.EncryptedUnsealKeys(
-            set_id=backup.set_id,
-            threshold=_active_record(view).threshold,
-            fingerprints=backup.fingerprints,
-            keys=backup.texts,
-        )
-        return Batch(puts=(Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys)),))
+        record = _active_record(view)
+        if record.backup:
+            view.transaction.put(BACKUP_PATH, encode_after_format(backup))
+        return _store_keys(backup, record.threshold) if await _stores_keys(view) else Batch()
 
     def _rotation(self) -> RootRotation:
         if self._root_rotation is None:
@@ -447,6 +462,18 @@ class Rekey:
 
     def _nonce(self) -> str:
         return self._runtime.random_bytes(NONCE_BYTES).hex()
+
+
+async def _stores_keys(view: CeremonyView[RekeyRecord]) -> bool:
+    """Outdated keys count too, so that storing resumes after a rekey without OpenPGP keys."""
+    return await view.transaction.get_in_clear(unseal_keys.RECORD_KEY) is not None
+
+
+def _store_keys(shares: ShareBackup, threshold: int) -> Batch:
+    keys = unseal_keys.EncryptedUnsealKeys(
+        set_id=shares.set_id, threshold=threshold, fingerprints=shares.fingerprints, keys=shares.texts
+    )
+    return Batch(puts=(Put(unseal_keys.RECORD_KEY, unseal_keys.encode(keys)),))
 
 
 def _active_record(view: CeremonyView[RekeyRecord]) -> RekeyRecord:

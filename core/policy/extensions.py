@@ -141,6 +141,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("restore-repair", unmatched=_NEW_FEATURE),
         Extension("purge-hold", unmatched=_NEW_FEATURE),
         Extension("purge-hold/end", unmatched=_NEW_FEATURE),
+        Extension("rekey/stored-keys", {"update": ["read /sys/rekey/backup"], "delete": ["delete /sys/rekey/backup"]}),
         Extension("rekey/recover", {"update": ["update /sys/rekey/init"]}),
         Extension("replication/dr/primary/config", {"update": ["update /sys/replication/dr/primary/enable"]}),
         Extension("replication/dr/unsent/{path...}", {"read": ["read /sys/raw/{path...}"]}, named_by="unsent"),

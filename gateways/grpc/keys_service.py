@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from holdfast.core.plugin import Operation
-from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.call import Call, data_of
 from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
 from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.v1 import keys_pb2 as pb
@@ -35,7 +35,10 @@ class KeysService:
         }
         if message.rotate_root_key:  # omitted otherwise, because the leader may still run 0.2.0
             data["rotate_root_key"] = True
-        return pb.RekeyInitResponse(state=_rekey(await ask(self._handle, call, Operation.UPDATE, _REKEY, data)))
+        if message.backup:
+            data["backup"] = True
+        response = await self._handle(build_request(call, Operation.UPDATE, _REKEY, data))
+        return pb.RekeyInitResponse(state=_rekey(data_of(response)), backup=message.backup, warnings=response.warnings)
 
     @rpc
     async def RekeyStatus(self, message: pb.RekeyStatusRequest, call: Call) -> pb.RekeyStatusResponse:

@@ -30,6 +30,7 @@ class RekeyInitRequest(_message.Message):
     PGP_KEYS_FIELD_NUMBER: _builtins.int
     AGE_RECIPIENTS_FIELD_NUMBER: _builtins.int
     ROTATE_ROOT_KEY_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
     secret_shares: _builtins.int
     """1 to 255; 0 means 5."""
     secret_threshold: _builtins.int
@@ -39,6 +40,10 @@ class RekeyInitRequest(_message.Message):
     rotate_root_key: _builtins.bool
     """Also replace the root key, and invalidate all batch tokens. Needs feature level 2, and implies verification.
     Release 0.2.0 ignores this field: check `rotate_root_key` in the response.
+    """
+    backup: _builtins.bool
+    """Also store the shares, encrypted to `pgp_keys`, at sys/rekey/backup. Releases before 0.7.0 ignore this field: check
+    `backup` in the response.
     """
     @_builtins.property
     def pgp_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -59,10 +64,11 @@ class RekeyInitRequest(_message.Message):
         pgp_keys: _abc.Iterable[_builtins.str] | None = ...,
         age_recipients: _abc.Iterable[_builtins.str] | None = ...,
         rotate_root_key: _builtins.bool = ...,
+        backup: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_recipients", b"age_recipients", "pgp_keys", b"pgp_keys", "rotate_root_key", b"rotate_root_key", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "skip_verification", b"skip_verification"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_recipients", b"age_recipients", "backup", b"backup", "pgp_keys", b"pgp_keys", "rotate_root_key", b"rotate_root_key", "secret_shares", b"secret_shares", "secret_threshold", b"secret_threshold", "skip_verification", b"skip_verification"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -199,16 +205,26 @@ class RekeyInitResponse(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     STATE_FIELD_NUMBER: _builtins.int
+    BACKUP_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    backup: _builtins.bool
+    """Whether the shares will be stored at sys/rekey/backup."""
     @_builtins.property
     def state(self) -> Global___RekeyState: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What to consider before submitting shares, such as an expired PGP key."""
+
     def __init__(
         self,
         *,
         state: Global___RekeyState | None = ...,
+        backup: _builtins.bool = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["state", b"state"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "state", b"state", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -106,6 +106,10 @@ _ROTATION_DISABLED = insecure.Risk(
     "automatic rotation is disabled, so the data key is rotated only before 2^31 encryptions, which AES-GCM requires",
     "set enabled=true to apply interval and max_operations",
 )
+_NOT_STORED_WARNING = (
+    "this cluster stores its encrypted unseal keys, but can do so only with OpenPGP keys: the holders will have the only"
+    " copies of the new keys. To keep storing them, cancel this rekey and start one with pgp_keys"
+)
 _CANCEL = {"nonce": Text("The rekey's nonce. In Vault mode, Vault's API requires it for the first ten minutes.")}
 
 _REKEY_POLICY = Operation.UPDATE, "sys/rekey/init"
@@ -163,6 +167,12 @@ class KeyPaths:
             read: node_operation(self._backup, "Read the encrypted key shares."),
             delete: node_operation(self._delete_backup, "Delete the encrypted key shares."),
         }
+        stored_keys = {
+            update: node_operation(
+                self._store_keys, "Serve the backup's keys, and those of later rekeys, without a token."
+            ),
+            delete: node_operation(self._delete_stored_keys, "Delete the stored unseal keys, and stop storing them."),
+        }
         recovery_backup = {
             read: node_operation(_no_recovery_keys, "Report that there are no recovery keys."),
             delete: node_operation(_nothing_to_delete, "Do nothing, because there are no recovery keys."),
@@ -205,6 +215,7 @@ class KeyPaths:
                 PathSpec("recover", {update: recover}, "Rekeys when the key shares are lost.", sudo=True),
                 PathSpec("backup", backup, "The current key shares, if their rekey requested a backup."),
                 PathSpec("recovery-key-backup", recovery_backup, "Always empty: key shares also serve for recovery."),
+                PathSpec("stored-keys", stored_keys, "The encrypted unseal keys of sys/init/keys.", sudo=True),
             ),
             sys_mount(
                 "generate-root",
@@ -261,6 +272,9 @@ class KeyPaths:
                 "cannot request a backup of the new keys without providing PGP keys for encryption", field="backup"
             )
         recipients = validate_recipients(kind, keys, shares) if kind else None
+        warnings = [] if recipients is None else recipients.find_weaknesses()
+        if kind != "pgp" and await self._rekey.stores_keys():
+            warnings.append(_NOT_STORED_WARNING)
         status = await self._rekey.init(
             shares=shares,
             threshold=threshold,
@@ -270,9 +284,9 @@ class KeyPaths:
             backup=backup,
             protected=await self._like_vault(ctx),
         )
-        return Response(
-            data=rekey_response(status).data, warnings=(OLD_KEYS_WARNING,) if status.rotate_root_key else ()
-        )
+        if status.rotate_root_key:
+            warnings.append(OLD_KEYS_WARNING)
+        return Response(data=rekey_response(status).data, warnings=tuple(warnings))
 
     async def _rekey_status(self, ctx: ActionContext) -> Response:
         return rekey_response(await self._rekey.status())
@@ -321,6 +335,14 @@ class KeyPaths:
 
     async def _delete_backup(self, ctx: ActionContext) -> Response:
         await self._rekey.delete_backup()
+        return Response()
+
+    async def _store_keys(self, ctx: ActionContext) -> Response:
+        await self._rekey.start_storing_keys()
+        return Response()
+
+    async def _delete_stored_keys(self, ctx: ActionContext) -> Response:
+        await self._rekey.stop_storing_keys()
         return Response()
 
     async def _verification(self, ctx: ActionContext) -> Response:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-import codecs
 import secrets
 import string
 from pathlib import Path
@@ -16,6 +15,7 @@ from holdfast.client.cli.app import SETTINGS, App, Command, hidden, pass_app, ye
 from holdfast.client.cli.output import table
 from holdfast.client.key_results import NewShares, RekeyStatus, RootStatus
 from holdfast.client.local_errors import LocalError
+from holdfast.common.openpgp import decode_key_file
 from holdfast.proto.snapshot_file import OLD_KEYS_WARNING
 
 if TYPE_CHECKING:
@@ -68,6 +68,7 @@ _nonce = click.option(
 @click.option(
     "--rotate-root-key", is_flag=True, help="With -init: also replace the root key. Invalidates batch tokens."
 )
+@click.option("--backup", is_flag=True, help="With -init and -pgp-keys: also store the new keys at sys/rekey/backup.")
 @_nonce
 @yes_option
 @pass_app
@@ -93,6 +94,8 @@ def rekey(app: App, /, share: str | None, **flags: Any) -> None:
     """
     if flags["rotate_root_key"] and (not flags["init"] or flags["verify"] is False):
         raise LocalError("-rotate-root-key needs -init, and cannot be used with -no-verify.", field="-rotate-root-key")
+    if flags["backup"] and not flags["init"]:
+        raise LocalError("-backup needs -init and -pgp-keys.", field="-backup")
     if flags["init"]:
         _rekey_init(app, share, flags)
     elif flags["status"]:
@@ -124,8 +127,12 @@ def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
             threshold=threshold,
             verify=flags["verify"] is not False,
             rotate_root_key=flags["rotate_root_key"],
+            backup=flags["backup"],
             **recipients,
         )
+    for warning in status.warnings:
+        if warning != OLD_KEYS_WARNING:
+            app.caution(warning)
     if flags["rotate_root_key"]:
         app.warn(OLD_KEYS_WARNING)
     if flags["recover_from"]:
@@ -245,7 +252,7 @@ def _show_new(app: App, new_shares: NewShares) -> None:
         lines.append(f"Key {number}{whom}: " + (f"\n{share}" if "\n" in share else share))
     lines += [
         "",
-        f"Set {new_shares.set_id}; any {new_shares.threshold} of these keys unseal a node. This is the only copy.",
+        f"Set {new_shares.set_id}; any {new_shares.threshold} of these keys unseal a node. This may be the only copy.",
     ]
     lines.append(words[new_shares.in_force])
     app.show(facts, lambda: "\n".join(lines))
@@ -371,11 +378,10 @@ def read_key_files(names: str) -> list[str]:
     keys = []
     for name in (part.strip() for part in names.split(",") if part.strip()):
         try:
-            raw = Path(name.removeprefix("@")).read_bytes().removeprefix(codecs.BOM_UTF8)
+            raw = Path(name.removeprefix("@")).read_bytes()
         except OSError as error:
             raise LocalError(f"cannot read {name}: {error.strerror}.", field="-pgp-keys") from None
         if len(raw) > _PGP_FILE_BYTES_MAX:
             raise LocalError(f"{name} is too large for a public key.", field="-pgp-keys")
-        text = raw.decode("ascii") if raw.isascii() else base64.b64encode(raw).decode()
-        keys.append(text.strip())
+        keys.append(decode_key_file(raw))
     return keys

@@ -91,7 +91,7 @@ def remove(app: App, name: str) -> None:
     """
     with app.client() as client:
         client.seal_providers.remove(name)
-    app.print_message(f"{name} was removed.")
+    app.print_message(f"{name} was removed. If a file declares it, `seal-provider apply` adds it again.")
 
 
 @seal_provider.command(context_settings=SETTINGS)

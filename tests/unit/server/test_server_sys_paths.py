@@ -30,7 +30,7 @@ PATHS = {
     "sys/loggers": ["", "{name}"],
     "sys/metrics": [""],
     "sys/monitor": [""],
-    "sys/rekey": ["init", "update", "verify", "recover", "backup", "recovery-key-backup"],
+    "sys/rekey": ["init", "update", "verify", "recover", "backup", "recovery-key-backup", "stored-keys"],
     "sys/seal-backend-status": [""],
     "sys/rotate": [
         "", "config", "keyring", "keyring/config", "root/init", "root/update", "root/verify",
