@@ -254,6 +254,18 @@ tests:
           - {labels: '{alertname="HoldfastSecondaryUnaudited"}', value: 1}
           - {labels: '{alertname="HoldfastSettingsDiffer"}', value: 1}
 
+  - name: a seal provider differs for longer than a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'holdfast_seal_provider_differs{job="h", name="kms", setting="key_id"}', values: "_x10 1x20"}
+      - {series: 'holdfast_seal_provider_differs{job="h", name="hsm", setting="key"}', values: "_x20 1x10"}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="HoldfastSealProviderDiffers"}', value: 1}
+
   - name: a follower's calls to the leader fail
     interval: 1m
     input_series:

@@ -98,7 +98,7 @@ seal.providers.NAME(pkcs11).pin_file: A file whose first line is the PIN. Set ei
 seal.providers.NAME(pkcs11).pin_env: The name of an environment variable that holds the PIN.
 seal.providers.NAME(pkcs11).pin: The PIN itself (insecure).
 seal.providers.NAME(age).identity_file: An identity file written by `age-keygen`.
-seal.provider_keys: The parameters of seal providers that the leader adds automatically, by provider name.
+seal.provider_keys: The parameters of seal providers that the leader adds automatically, by provider name. A [change](../operations/auto-unseal.md#change-a-declared-key) applies once every member has it.
 seal.provider_check_interval: The time between two health checks of a seal provider; 1s to 1h.
 raft.log_tail: Log entries retained for lagging members; 100 to 1,000,000. A member that is further behind receives a snapshot.
 raft.election_timeout: How long a connected leader may be silent; 0.3s to 10s. Defaults to 2s, or a third of `seal.quorum_loss_grace` if that is less.

@@ -91,6 +91,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use the seal provider {{ $labels.name }}. Repair it before a restart."
           runbook: docs/operations/auto-unseal-failures.md
+      - alert: HoldfastSealProviderDiffers
+        expr: holdfast_seal_provider_differs == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The seal provider {{ $labels.name }} is not as {{ $labels.instance }} declares it ({{ $labels.setting }}). Keep the old key enabled."
+          runbook: docs/operations/auto-unseal.md#if-a-difference-remains
 
   - name: holdfast-clients
     rules:
