@@ -60,7 +60,7 @@ groups:
         expr: holdfast_quorum_contact_age_seconds > 10 and holdfast_sealed == 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has no contact with a quorum and will seal itself. Check the peer network."
+          summary: "{{ $labels.instance }} has no leader, and seals itself if it is isolated. Check network and disks."
           runbook: docs/operations/automatic-sealing.md
       - alert: HoldfastNodeSealed
         expr: holdfast_sealed == 1 and holdfast_initialized == 1
