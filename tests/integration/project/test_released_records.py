@@ -32,6 +32,10 @@ SEPARATE: dict[str, str] = {}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "cluster.raft.consensus:ConsensusStatus",
+    "cluster.raft.messages:LogReport",
+    "cluster.raft.messages:ReadIndex",
+    "cluster.raft.messages:ReadIndexReply",
     "server.clock_sync:_Leader",
     "server.clock_sync:_Query",
     "server.clock_sync:_Reading",
