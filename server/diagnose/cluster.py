@@ -55,8 +55,10 @@ def judge_seal(node_id: str, response: NodeStatus) -> Finding:
         detail = f"rejects {', '.join(response.foreign_peers)}: they hold the data of separately founded clusters"
         remedy = "keep every data directory, and see docs/operations/damaged-node.md#nodes-with-different-histories"
         return failed(check, detail, remedy)
+    if response.is_self_initializing:
+        return (failed if node_id == "self" else warned)(check, "self-initialization is unfinished", response.next_step)
     if not response.initialized:
-        return warned(check, "the cluster is not initialized", "holdfast operator init, once, at one node")
+        return warned(check, "the cluster is not initialized", response.next_step or "holdfast status, at that node")
     if response.sealed and not response.leader_id:
         return warned(check, "sealed, with no known leader", "connect it to a majority of the nodes, then unseal it")
     if response.sealed:

@@ -50,6 +50,8 @@ class NodeStatus:
     foreign_peers: tuple[str, ...] = ()
     ready: bool = False
     reason: str = ""
+    next_step: str = ""
+    is_self_initializing: bool = False
     differing_settings: tuple[str, ...] = ()
     members: Mapping[str, bool] = field(default_factory=dict)
     failed_checks: tuple[FailedCheck, ...] = ()
@@ -97,6 +99,8 @@ def ask(
         drill=seal.drill,
         ready=seal.ready,
         reason=seal.reason,
+        next_step=seal.next_step,
+        is_self_initializing=bool(details.get("self_initializing")),
         differing_settings=tuple(seal.differing_settings),
         members={peer["node_id"]: peer["connected"] for peer in details.get("peers", ())},
         failed_checks=msgspec.convert(details.get("failed_checks", ()), tuple[FailedCheck, ...]),

@@ -26,6 +26,7 @@ from holdfast.server.diagnose.cluster import (
 from holdfast.server.diagnose.data_folder import check_data_folder
 from holdfast.server.diagnose.finding import Check, Context, Finding, Result, failed, passed, warned
 from holdfast.server.diagnose.host import check_host
+from holdfast.server.diagnose.initialization import check_initialization
 from holdfast.server.diagnose.libraries import check_libraries
 from holdfast.server.diagnose.network import check_names, check_peers, check_ports
 from holdfast.server.diagnose.plugins import check_plugins
@@ -38,6 +39,7 @@ CHECKS: tuple[Check, ...] = (
     check_ports,
     check_peers,
     check_running_node,
+    check_initialization,
     check_seals,
     check_declared_seals,
     check_service,

@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any
 
 import msgspec
+import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.history_guard import describe_foreign_peers
@@ -50,13 +51,23 @@ CONTACT_LOST_S = 1.0
 _NO_MAJORITY = (
     "This node has no contact with a majority. Start the nodes that are down, sealed or not, and"
     " check their connections with `holdfast operator diagnose -config=FILE` on each host."
+    " If a majority has lost its data, see docs/operations/quorum-recovery.md."
 )
 _NO_LEADER = (
     "This node reaches a majority, but no leader. If that lasts, check the voters' disks and CPU load, and"
     " their connections with `holdfast operator diagnose -config=FILE` on each host."
+    " If a majority has lost its data, see docs/operations/quorum-recovery.md."
 )
 
 _WORKING = (Health.HEALTHY, Health.UNCHECKED)
+
+_SKIPPED_WARNING = (
+    "this replaces self-initialization: the declared requests never run, and initialize.pgp_keys is not used. That is"
+    " right before a restore. Otherwise stop the new cluster's nodes, empty their data directories, and fix the cause"
+    " that `holdfast status` names when they start again"
+)
+
+log = structlog.stdlib.get_logger(__name__)
 
 
 def next_step(
@@ -237,7 +248,7 @@ class SealPaths:
                 self._initialized, "Read whether the cluster is initialized.", guard=public, on_leader=False
             ),
             update: node_operation(
-                partial(initialize_cluster, self._seal, self._bootstrap, self._wrap_new_key),
+                self._initialize,
                 "Initialize the cluster and return the key shares and the root token.",
                 INIT_FIELDS,
                 guard=public,
@@ -289,6 +300,14 @@ class SealPaths:
 
     async def _initialized(self, ctx: ActionContext) -> Response:
         return Response(data={"initialized": self._seal.initialized})
+
+    async def _initialize(self, ctx: ActionContext) -> Response:
+        is_self_initializing = bool(self._initialization_advice())
+        response = await initialize_cluster(self._seal, self._bootstrap, self._wrap_new_key, ctx)
+        if not is_self_initializing:
+            return response
+        log.warning("self_initialization_skipped", message=_SKIPPED_WARNING)
+        return msgspec.structs.replace(response, warnings=(*response.warnings, _SKIPPED_WARNING))
 
     async def _read_keys(self, ctx: ActionContext) -> Response:
         seal, record = await self._consensus.values([SEAL_KEY, unseal_keys.RECORD_KEY])
@@ -366,6 +385,7 @@ class SealPaths:
         ]
         consensus = self._consensus.status()
         foreign_peers = consensus.foreign_peers
+        initialization = self._initialization_advice()
         step = next_step(
             status,
             part=part,
@@ -374,7 +394,7 @@ class SealPaths:
             join_problem=self._join_problem(),
             foreign_peers=foreign_peers,
             majority_responds=consensus.majority_responds,
-            initialization=self._initialization_advice(),
+            initialization=initialization,
         )
         remaining_s, drill = self._seconds_until_seal(), self._in_drill()
         step = step or f"{DRILL_ADVICE if drill else advise(state)} {self._reminder()}".strip()
@@ -422,6 +442,7 @@ class SealPaths:
             "seal_providers": [provider_health(provider, message=False) for provider in providers],
             "next_step": step,
             **_service_fields(report),
+            **({"self_initializing": True} if initialization else {}),
             **({"drill": True} if drill else {}),
             **({} if state == Phase.NONE else {"import_state": state}),
             **({"slow_disk": True} if consensus.slow_disk else {}),
