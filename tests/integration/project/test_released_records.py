@@ -45,6 +45,7 @@ NOT_STORED: set[str] = {
     "cluster.seal.providers.health:ProviderStatus",
     "cluster.seal.providers.requests:ProviderRequest",
     "server.provider_enrolment:MemberReport",
+    "server.initialization.survey:NodeReport",
 }
 """The new or changed types that are only messages, settings or values in memory."""
 
