@@ -11,7 +11,7 @@ from typing import Any
 
 from holdfast.core.plugin import Operation
 from holdfast.gateways.common.call import Call, data_of
-from holdfast.gateways.grpc.operator_calls import Handle, ask, to_message
+from holdfast.gateways.grpc.operator_calls import Handle, ask, build_request, to_message
 from holdfast.gateways.grpc.rpc import rpc
 from holdfast.proto.v1 import keys_pb2 as pb
 

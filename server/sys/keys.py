@@ -107,8 +107,8 @@ _ROTATION_DISABLED = insecure.Risk(
     "set enabled=true to apply interval and max_operations",
 )
 _NOT_STORED_WARNING = (
-    "this cluster stores its encrypted unseal keys, but can do so only with OpenPGP keys: the holders will have the only"
-    " copies of the new keys. To keep storing them, cancel this rekey and start one with pgp_keys"
+    "this cluster stores its encrypted unseal keys, but can do so only with OpenPGP keys: the holders will have the"
+    " only copies of the new keys. To keep storing them, cancel this rekey and start one with pgp_keys"
 )
 _CANCEL = {"nonce": Text("The rekey's nonce. In Vault mode, Vault's API requires it for the first ten minutes.")}
 

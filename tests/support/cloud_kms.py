@@ -35,6 +35,7 @@ class CloudKms:
     ca_file: Path = Path()
     credentials_file: Path = Path()
     keys: dict[str, bytes] = field(default_factory=dict)
+    was_rotated: bool = False
 
     def encrypt(self, request: types.EncryptRequest, context: grpc.ServicerContext) -> types.EncryptResponse:
         nonce = os.urandom(12)
@@ -47,7 +48,8 @@ class CloudKms:
         key, sealed = self._key(request.name, context), request.ciphertext
         try:
             return types.DecryptResponse(
-                plaintext=key.decrypt(sealed[:12], sealed[12:], request.additional_authenticated_data)
+                plaintext=key.decrypt(sealed[:12], sealed[12:], request.additional_authenticated_data),
+                used_primary=not self.was_rotated,
             )
         except InvalidTag:
             context.abort(grpc.StatusCode.INVALID_ARGUMENT, "Decryption failed: verify that 'name' refers to the key.")

@@ -4,7 +4,6 @@ import asyncio
 import itertools
 from collections.abc import Callable, Collection
 from pathlib import Path
-from typing import Literal
 
 import pytest
 
@@ -12,7 +11,7 @@ from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import Binding, Health, Provider, ProviderError
 from holdfast.cluster.seal.providers.credentials import AgeCredentials, Credentials
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
-from holdfast.cluster.seal.providers.requests import ProviderRequest
+from holdfast.cluster.seal.providers.requests import OUTDATED, ProviderOperation, ProviderRequest
 from holdfast.cluster.seal.providers.wraps import Spec
 
 KEY = bytes(range(32))
@@ -104,7 +103,10 @@ class ByProcess:
     def unwrap(self, blob: bytes, binding: Binding) -> bytes:
         return self._run("unwrap", blob, binding)
 
-    def _run(self, operation: Literal["wrap", "unwrap"], data: bytes, binding: Binding) -> bytes:
+    def is_outdated(self, blob: bytes, binding: Binding) -> bool:
+        return self._run("compare_version", blob, binding) == OUTDATED
+
+    def _run(self, operation: ProviderOperation, data: bytes, binding: Binding) -> bytes:
         order = ProviderRequest(
             name="one",
             type=self._kind,

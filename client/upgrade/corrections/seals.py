@@ -23,8 +23,8 @@ def find_differing_seals(survey: Survey) -> Findings:
 CORRECTIONS = (
     Correction(
         area="changed seal keys",
-        change="A sealed node also tries the seal address or key in its file. From feature level 6, the leader wraps the"
-        " root key again when every member's file changes to another key, or when the key has a new version. An"
+        change="A sealed node also tries the seal address or key in its file. From feature level 6, the leader wraps"
+        " the root key again when every member's file changes to another key, or when the key has a new version. An"
         " existing difference is reported, and waits for confirmation",
         action="Keep the old key enabled. After raising the level, run `holdfast operator seal-provider apply NAME`, or"
         " correct the files",

@@ -41,7 +41,9 @@ def test_unwrap_survives_key_rotation_and_rejects_tampering(vault) -> None:
     azure, credentials = vault
     one = ByProcess("azurekeyvault", {"vault": azure.url, "key": "seal"}, credentials)
     blob = one.wrap(KEY, BINDING)
+    assert not one.is_outdated(blob, BINDING)
     azure.make(KeyClient).rotate_key("seal")
+    assert one.is_outdated(blob, BINDING)
     assert one.unwrap(blob, BINDING) == KEY
     assert failure_of(one, BINDING, blob[:-1] + bytes([blob[-1] ^ 1])).health is Health.WRONG_KEY
 

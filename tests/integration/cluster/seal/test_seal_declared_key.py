@@ -1,4 +1,4 @@
-"""A node reports a seal key in its file that the cluster does not use, and its advice moves the cluster to that key."""
+"""A real node reports a declared key that does not work, and moves to it once it does."""
 
 import json
 import re
@@ -10,7 +10,7 @@ import pytest
 from support.command import Holdfast, holdfastd
 from support.running import configure, configured, eventually, running_cluster
 
-from holdfast.client.upgrade.corrections.clouds import find_differing_seals
+from holdfast.client.upgrade.corrections.seals import find_differing_seals
 from holdfast.client.upgrade.survey import Survey
 from holdfast.server.upgrade.node import review_node
 
@@ -28,9 +28,9 @@ def seal_section(identity_file: Path, recipient: str) -> dict[str, Any]:
 
 
 @pytest.mark.slow
-def test_changed_key_is_reported_until_the_advice_is_followed(tmp_path: Path) -> None:
+def test_changed_key_is_reported_until_the_cluster_has_moved(tmp_path: Path) -> None:
     identity_file = tmp_path / "identities"
-    identity_file.write_text("\n".join(map(str, IDENTITIES.values())))
+    identity_file.write_text(str(IDENTITIES["old"]))
     identity_file.chmod(0o600)
     with running_cluster(1, prepare=configured(seal=seal_section(identity_file, OLD))) as running:
         holdfast = Holdfast(running)
@@ -51,16 +51,13 @@ def test_changed_key_is_reported_until_the_advice_is_followed(tmp_path: Path) ->
         listing = holdfast("operator seal-provider list")
         assert f"recipient is {NEW} in the file, but {OLD} in the cluster" in listing
 
-        (test,) = re.findall("`holdfast (.+?)`", listing)
-        identity_file.write_text(str(IDENTITIES["old"]))
-        failure = holdfast(test)
-        assert "The file's key does not work" in failure
-        assert "seal-provider remove" not in failure
+        (apply,) = re.findall("`holdfast (.+?)`", listing)
+        assert "failed its test" in holdfast.run(apply).err
         identity_file.write_text("\n".join(map(str, IDENTITIES.values())))
-        remove, test = re.findall("`holdfast (.+?)`", holdfast(test))
-        holdfast(remove)
-        eventually(lambda: holdfast.run(test).code == 0, "the leader adds the provider again")
-        assert "dev (recipient)" not in holdfast("status")
+        # Either command can conflict with the leader's own attempt.
+        eventually(lambda: holdfast.run(apply).code == 0, "the new wrap is stored")
+        eventually(lambda: holdfast.run("operator seal-provider finish dev").code == 0, "the old wrap is dropped")
+        eventually(lambda: "not as declared" not in holdfast("status"), "no difference remains")
         identity_file.write_text(str(IDENTITIES["new"]))
         running.kill_and_start()
         running.cluster.wait_serving()

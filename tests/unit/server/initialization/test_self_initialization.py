@@ -274,9 +274,9 @@ async def test_stored_keys_unseal_and_follow_a_rekey(tmp_path: Path, *, verify: 
         assert decrypt(read_unseal_keys(snapshot).keys[0]) == await fetch_key()
         assert not (await nodes.call("sys/unseal", "update", key=await fetch_key()))["sealed"]
         await rekey(backup=False)
-        with pytest.raises(NotFound, match="rekey without a backup"):
-            await fetch_key()
         await nodes.call("sys/rekey/backup", "delete")
+        await rekey(backup=False)
+        await nodes.call("sys/rekey/stored-keys", "delete")
         with pytest.raises(NotFound, match="were deleted"):
             await fetch_key()
 

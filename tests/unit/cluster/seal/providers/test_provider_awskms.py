@@ -49,7 +49,9 @@ def test_unwrap_survives_moved_key_alias(kms: MotoKms) -> None:
     kms.client.create_alias(AliasName="alias/moves", TargetKeyId=kms.make_key())
     one = provider(kms, "alias/moves")
     blob = one.wrap(KEY, BINDING)
+    assert not one.is_outdated(blob, BINDING)
     kms.client.update_alias(AliasName="alias/moves", TargetKeyId=kms.make_key())
+    assert one.is_outdated(blob, BINDING)
     assert one.unwrap(blob, BINDING) == KEY
     assert one.unwrap(one.wrap(KEY, BINDING), BINDING) == KEY
     kms.client.delete_alias(AliasName="alias/moves")

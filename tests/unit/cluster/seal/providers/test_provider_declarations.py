@@ -45,4 +45,4 @@ def test_address_that_the_credentials_put_into_effect_makes_no_difference() -> N
 def test_invalid_parameters_are_neither_quoted_nor_recommended(change: dict[str, str]) -> None:
     message = compare(WRITTEN | change).message
     assert "hunter2" not in message
-    assert "remove" not in message
+    assert "apply" not in message

@@ -43,6 +43,9 @@ def test_wrap_round_trips_bound_to_cluster(kms: CloudKms, monkeypatch: pytest.Mo
     one = provider(kms)
     blob = one.wrap(KEY, BINDING)
     assert one.unwrap(blob, BINDING) == KEY
+    assert not one.is_outdated(blob, BINDING)
+    monkeypatch.setattr(kms, "was_rotated", True)
+    assert one.is_outdated(blob, BINDING)
     assert failure_of(one, binding_of("gcpckms", cluster_id="c-2"), blob).health is Health.WRONG_KEY
 
 

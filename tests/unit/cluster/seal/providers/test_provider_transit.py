@@ -64,6 +64,8 @@ def test_rotated_transit_key_decrypts_old_wraps_and_creates_new_ones(server: Tra
     server.rotate("rotating")
     new = one.wrap(KEY, BINDING)
     assert new.startswith(b"vault:v2:")
+    assert one.is_outdated(old, BINDING)
+    assert not one.is_outdated(new, BINDING)
     assert one.unwrap(old, BINDING) == one.unwrap(new, BINDING) == KEY
 
 

@@ -1,0 +1,221 @@
+"""A declared seal follows its file, on whole nodes in virtual time. The judge is a restart without the old key."""
+
+import asyncio
+
+import pytest
+from support.key_services import KeyServices, declare, run_declared
+from support.simulated_sites import Site
+
+from holdfast.cluster.seal.providers.baselines import BASELINES_KEY
+from holdfast.cluster.seal.providers.catalogue import TYPES
+from holdfast.cluster.seal.providers.contract import Parameter
+from holdfast.cluster.seal.providers.records import PROVIDERS_KEY
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.provider_enrolment import REST_S, VERSION_INTERVAL_S_MIN
+from holdfast.storage.batch import Batch, Put
+from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
+
+PROVIDER = "sys/seal-provider/kms"
+OLD = declare("awskms", {"key_id": "old"})
+NEW = declare("awskms", {"key_id": "new"})
+
+
+async def settle(site: Site) -> list[str]:
+    """Give the leader the time for a whole move, and return the differences that a node reports."""
+    await asyncio.sleep(2.5 * REST_S)
+    differences = (await site.cluster.request("read", "sys/seal-status")).data.get("differing_seal_providers", [])
+    metrics = site.cluster.running_node()._metrics.exposition()
+    assert (b"holdfast_seal_provider_differs{" in metrics) == bool(differences)
+    return differences
+
+
+async def unseals_without(services: KeyServices, site: Site, *values: str) -> bool:
+    services.disabled.update(values)
+    await services.restart(site)
+    return site.cluster.unsealed
+
+
+async def remove(site: Site) -> None:
+    await site.cluster.request("delete", PROVIDER, token=site.token)
+
+
+async def set_level(site: Site, level: FeatureLevel) -> None:
+    """Store a feature level, and no baselines, as in an upgraded cluster."""
+    consensus = site.cluster.running_node()._consensus
+    seal = Put(SEAL_KEY, with_level((await consensus.get(SEAL_KEY)).value, level))
+    await site.cluster.run(consensus.propose(Batch(puts=(seal,), deletes=(BASELINES_KEY,)), timeout_s=5))
+
+
+def make_value(parameter: Parameter, word: str) -> str:
+    word += parameter.name.replace("_", "")
+    if parameter.name in ("address", "endpoint"):
+        return f"https://{word}.test"
+    return f"age1{word:q<58}" if parameter.name == "recipient" else word
+
+
+@pytest.mark.parametrize(
+    ("kind", "changed"),
+    [
+        pytest.param(kind, one, id=f"{kind}-{one.name}", marks=() if kind == "awskms" else pytest.mark.exhaustive)
+        for kind in TYPES
+        for one in TYPES[kind].parameters
+    ],
+)
+def test_each_changed_parameter_takes_effect(kind: str, changed: Parameter) -> None:
+    before = {parameter.name: make_value(parameter, "old") for parameter in TYPES[kind].parameters}
+
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await services.restart(site, seal=declare(kind, before | {changed.name: make_value(changed, "new")}))
+        assert await settle(site) == []
+        assert await unseals_without(services, site, before[changed.name])
+
+    run_declared(scenario, declare(kind, before))
+
+
+def test_changed_type_takes_effect_once_the_node_is_unsealed() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await services.restart(site, seal=declare("age", {}))
+        assert await settle(site) == ["kms (type, key_id)"]
+        await site.cluster.unseal()
+        assert await settle(site) == []
+        assert await unseals_without(services, site, "old")
+
+    run_declared(scenario, OLD)
+
+
+def test_sealed_node_finds_the_old_key_at_the_files_location() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        services.disabled.add("west")
+        await services.restart(site, seal=declare("awskms", {"key_id": "new", "region": "east"}))
+        assert site.cluster.unsealed
+
+    run_declared(scenario, declare("awskms", {"key_id": "old", "region": "west"}))
+
+
+def test_key_that_fails_its_test_is_reported_and_not_stored() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        services.disabled.add("new")
+        await set_level(site, FeatureLevel.V0_7)
+        await services.restart(site, seal=NEW)
+        with pytest.raises(FailedPrecondition, match="failed its test"):
+            await site.write(f"{PROVIDER}/apply")
+        assert await settle(site) == ["kms (key_id)"]
+        assert await unseals_without(services, site)
+
+    run_declared(scenario, OLD)
+
+
+def test_move_waits_until_every_member_declares_and_verifies_the_key() -> None:
+    async def scenario(services: KeyServices, first: Site, second: Site) -> None:
+        await services.restart(first, seal=NEW)
+        if not first.cluster.running_node()._raft.leads():
+            await second.write("sys/step-down")
+        assert await settle(first) == ["kms (key_id)"]
+        with pytest.raises(FailedPrecondition, match="declare different keys"):
+            await second.write(f"{PROVIDER}/apply")
+
+        services.disabled.add(f"new@{second.cluster}")
+        await services.restart(second, seal=NEW)
+        assert await settle(first) == ["kms (previous wrap)"]
+        assert await unseals_without(services, second)
+        assert await settle(first) == ["kms (previous wrap)"], "unsealing with the old wrap verifies nothing"
+
+        services.disabled.clear()
+        assert await settle(first) == []
+        assert await unseals_without(services, second, "old")
+
+    run_declared(scenario, OLD, 2)
+
+
+def test_operator_moves_without_a_member_that_is_down() -> None:
+    async def scenario(services: KeyServices, first: Site, second: Site, down: Site) -> None:
+        down.cluster.crash()
+        await services.restart(first, second, seal=NEW)
+        assert await settle(first) == ["kms (key_id)"]
+        for site in (first, second, first):
+            await site.write(f"{PROVIDER}/apply")
+        assert await settle(first) == ["kms (previous wrap)"]
+        wraps = first.cluster.running_node()._sealing.wraps
+        assert [old.parameters["key_id"] for old in (await wraps.read()).require("kms").previous] == ["new", "old"]
+        with pytest.raises(FailedPrecondition, match="seal-provider finish"):
+            await wraps.renewed(bytes(32))
+
+        services.disabled = {"new"}
+        with pytest.raises(FailedPrecondition, match="the old wrap stays"):
+            await first.write(f"{PROVIDER}/finish")
+        services.disabled = set()
+        await first.write(f"{PROVIDER}/finish")
+        assert await unseals_without(services, down, "old")
+        assert await settle(first) == []
+
+    run_declared(scenario, OLD, 3)
+
+
+def test_only_a_changed_file_overrides_a_command() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await remove(site)
+        assert await settle(site) == ["kms (missing)"]
+        await site.write(PROVIDER, type="awskms", priority=1, parameters={"key_id": "third"})
+        await services.restart(site)
+        assert await settle(site) == ["kms (key_id)"]
+        await services.restart(site, seal=NEW)
+        assert await settle(site) == []
+        assert await unseals_without(services, site, "old", "third")
+
+    run_declared(scenario, OLD)
+
+
+def test_removed_provider_returns_when_it_is_declared_again() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await services.restart(site, seal=declare("awskms", None))
+        await remove(site)
+        assert await settle(site) == []
+        await services.restart(site, seal=OLD)
+        await site.cluster.unseal()
+        assert await settle(site) == []
+        assert await unseals_without(services, site)
+
+    run_declared(scenario, OLD)
+
+
+def test_difference_from_before_the_upgrade_waits_for_confirmation() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await set_level(site, FeatureLevel.V0_6)
+        await services.restart(site, seal=NEW)
+        assert await settle(site) == ["kms (key_id)"]
+        with pytest.raises(FailedPrecondition, match="needs feature level 6"):
+            await site.write(f"{PROVIDER}/apply")
+        assert await site.cluster.running_node()._consensus.get(BASELINES_KEY) is None
+        await set_level(site, FeatureLevel.V0_7)
+        assert await settle(site) == ["kms (key_id)"]
+        await site.write(f"{PROVIDER}/apply")
+        assert await settle(site) == []
+        assert await unseals_without(services, site, "old")
+
+    run_declared(scenario, OLD)
+
+
+def test_new_key_version_is_reported_below_level_6_and_then_adopted() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await set_level(site, FeatureLevel.V0_6)
+        services.versions.append(2)
+        await asyncio.sleep(VERSION_INTERVAL_S_MIN)
+        assert await settle(site) == ["kms (key version)"]
+        await set_level(site, FeatureLevel.V0_7)
+        await asyncio.sleep(VERSION_INTERVAL_S_MIN)
+        assert await settle(site) == []
+        services.versions.remove(1)
+        assert await unseals_without(services, site)
+
+    run_declared(scenario, OLD)
+
+
+def test_service_that_reports_no_versions_causes_no_new_wrap() -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        before = await site.cluster.running_node()._consensus.get(PROVIDERS_KEY)
+        services.reports_versions = False
+        await services.restart(site)
+        assert await settle(site) == []
+        assert await site.cluster.running_node()._consensus.get(PROVIDERS_KEY) == before
+
+    run_declared(scenario, OLD)
