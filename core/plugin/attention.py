@@ -43,6 +43,7 @@ class Kind(enum.StrEnum):
     MOUNT = enum.auto()
     DEPENDENCY = enum.auto()
     TASK = enum.auto()
+    TRANSFORMATION = enum.auto()
 
 
 class Reason(enum.StrEnum):
@@ -59,6 +60,7 @@ class Reason(enum.StrEnum):
     NEAR_LIMIT = enum.auto()
     NAME_CONFLICT = enum.auto()
     DUPLICATE = enum.auto()
+    IRREVERSIBLE = enum.auto()
     HELD = enum.auto()
 
 

@@ -26,15 +26,20 @@ from holdfast.engines.transform.records import (
     TOKENIZATION,
     Key,
     Role,
+    Template,
     Transformation,
     alphabet_of,
     template_of,
 )
+from holdfast.engines.transform.reversibility import find_format_problem, has_uncaptured_data
 from holdfast.engines.transform.tokens import TokenStore
 from holdfast.proto.errors import InvalidArgument
 
 TWEAK_BYTES = 7
 _VALUE_BYTES_MAX = 4096
+_ENCODED_BYTES_MAX = 2 * _VALUE_BYTES_MAX
+"""An encrypted character can have more bytes than its original."""
+
 _LENGTH_MAX = 256
 """The maximum number of characters to encrypt. The cost is quadratic in the length."""
 
@@ -62,7 +67,7 @@ ENCODE: Mapping[str, Field] = {
     "metadata": Metadata("Metadata to store with the token.", default=None, bytes_max=4096),
 }
 DECODE: Mapping[str, Field] = {
-    "value": Text("The encoded value.", bytes_max=_VALUE_BYTES_MAX),
+    "value": Text("The encoded value.", bytes_max=_ENCODED_BYTES_MAX),
     "transformation": _TRANSFORMATION,
     "tweak": _TWEAK,
 }
@@ -102,6 +107,7 @@ class _BatchContext:
     role: Role
     loaded: dict[str, tuple[Transformation, Key]]
     ciphers: dict[str, Ff1]
+    warnings: set[str]
     count: int = 0
     rejection: str = ""
 
@@ -158,7 +164,8 @@ def _batch_handler(
         role = await find(view, f"role/{ctx.fields['role']}", Role) if "/" not in ctx.fields["role"] else None
         if role is None:
             raise InvalidArgument("the role does not exist: create it at role/<name>", field="role")
-        work, about = _BatchContext(ctx, view, role, {}, {}), next(iter(fields))
+        work = _BatchContext(ctx, view, role, loaded={}, ciphers={}, warnings=set())
+        about = next(iter(fields))
 
         async def one(item: Mapping[str, Any]) -> dict[str, Any]:
             if not item[about]:
@@ -166,7 +173,9 @@ def _batch_handler(
             return await serve(work, item)
 
         response = await answer(ctx.data, fields, one)
-        return Response(refusal=work.rejection, status=HTTPStatus.BAD_REQUEST.value) if work.rejection else response
+        if work.rejection:
+            return Response(refusal=work.rejection, status=HTTPStatus.BAD_REQUEST.value)
+        return Response(data=response.data, warnings=tuple(sorted(work.warnings)))
 
     return handler
 
@@ -194,12 +203,33 @@ async def _encode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any
     cipher = await _cipher(work, name, template.alphabet, key, text)
     whole, groups = _cycle_walk(template.pattern, item["value"], spans, text, lambda one: cipher.encrypt(one, tweak))
     if template.encode_format:
-        whole = templates.expand_format(template.pattern, template.encode_format, groups)
-        if templates.compile_pattern(template.pattern).fullmatch(whole) is None:
-            raise InvalidArgument(
-                "the template's pattern does not match its encode_format, so the result could not be decoded"
-            )
+        formatted = templates.expand_format(template.pattern, template.encode_format, groups)
+        if formatted != whole:
+            alphabet = await alphabet_of(work.view, template.alphabet)
+            _check_formatted(template, alphabet, item["value"], formatted, lambda one: cipher.decrypt(one, tweak))
+        whole = formatted
     return {"encoded_value": whole, **added}
+
+
+def _check_formatted(
+    template: Template, alphabet: str, value: str, formatted: str, decrypt: Callable[[str], str]
+) -> None:
+    """Raise InvalidArgument unless a value in the template's encode_format decodes to the original's data."""
+    pattern = template.pattern
+    if templates.compile_pattern(pattern).fullmatch(formatted) is None:
+        raise InvalidArgument(
+            "the template's pattern does not match its encode_format, so the result could not be decoded"
+        )
+    spans, text = templates.extract_groups(pattern, formatted)
+    decoded, groups = _cycle_walk(pattern, formatted, spans, text, decrypt)
+    is_intact = "".join(groups) == templates.extract_groups(pattern, value)[1]
+    if is_intact and has_uncaptured_data(pattern, alphabet):
+        is_intact = [one for one in decoded if one in alphabet] == [one for one in value if one in alphabet]
+    if not is_intact:
+        raise InvalidArgument(
+            "the result would decode to another value, because the template's encode_format reorders, adds or discards"
+            " data: correct or clear it"
+        )
 
 
 async def _decode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
@@ -211,6 +241,12 @@ async def _decode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any
     template = await template_of(work.view, transformation.template)
     spans, text = templates.extract_groups(template.pattern, item["value"])
     tweak = _tweak(transformation, key, item)
+    if not tweak:
+        raise InvalidArgument("tweak is missing: send the tweak that encode returned with this value", field="tweak")
+    if template.encode_format and name not in work.ciphers:
+        alphabet = await alphabet_of(work.view, template.alphabet)
+        if problem := find_format_problem(template.pattern, template.encode_format, alphabet):
+            work.warnings.add(f"the values of {name} may differ from their originals: its template's {problem}")
     cipher = await _cipher(work, name, template.alphabet, key, text)
     whole, groups = _cycle_walk(template.pattern, item["value"], spans, text, lambda one: cipher.decrypt(one, tweak))
     if format_name := work.ctx.fields.get("decode_format"):
@@ -305,40 +341,50 @@ async def _tokenized(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, 
     return {"tokenized": bool(expirations)}
 
 
-async def _find_tokens(work: _BatchContext, item: Mapping[str, Any]) -> tuple[TokenStore, list[str], bool]:
-    """Return the token store, the tokens of a value whose expiration matches the request, and whether there may be
-    more.
-    """
-    store = await work.tokens(item)
-    first, last, expiration = item["min_expiration"], item["max_expiration"], item["expiration"]
+def _select_expirations(item: Mapping[str, Any]) -> tuple[Callable[[int], bool], int | None]:
+    """Return a test for the expiration times that a request selects, and the time if it selects exactly one."""
+    first = item["min_expiration"]
+    last = item["max_expiration"]
+    expiration = item["expiration"]
     if bool(first) != bool(last) or (first and expiration):
         raise InvalidArgument("send expiration, or min_expiration and max_expiration", field="expiration")
-    expirations, more = await store.of_value(item["value"])
     if first:
-        earliest, latest = _parse_timestamp(first, "min_expiration"), _parse_timestamp(last, "max_expiration")
-        expirations = [end for end in expirations if end and earliest <= end <= latest]
-    elif expiration != "any":
-        wanted = _parse_timestamp(expiration, "expiration") if expiration else 0
-        if more:
-            token = store.convergent_token(item["value"], wanted)
-            return store, [] if await store.find(token) is None else [token], False
-        expirations = [end for end in expirations if end == wanted]
-    return store, [store.convergent_token(item["value"], end) for end in expirations], more
+        earliest = _parse_timestamp(first, "min_expiration")
+        latest = _parse_timestamp(last, "max_expiration")
+        return lambda end: end != 0 and earliest <= end <= latest, None
+    if expiration == "any":
+        return lambda _: True, None
+    exact = _parse_timestamp(expiration, "expiration") if expiration else 0
+    return lambda end: end == exact, exact
 
 
 async def _lookup(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
-    return {"tokens": (await _find_tokens(work, item))[1]}
+    store = await work.tokens(item)
+    selects, exact = _select_expirations(item)
+    expirations, more = await store.of_value(item["value"])
+    if more and exact is not None:
+        token = store.convergent_token(item["value"], exact)
+        return {"tokens": [] if await store.find(token) is None else [token]}
+    return {"tokens": [store.convergent_token(item["value"], end) for end in expirations if selects(end)]}
 
 
 async def _remove_by_value(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
-    store, matching, more = await _find_tokens(work, item)
-    for token in matching:
-        await store.remove(token)
+    store = await work.tokens(item)
+    selects, exact = _select_expirations(item)
+    kept, more = await store.remove_of_value(item["value"], selects)
+    if exact == 0 and (kept or more):
+        work.warnings.add(
+            "tokens that have an expiration time were not deleted: repeat the request with expiration=any"
+        )
+    if more and exact is not None and store.transformation.convergent:
+        await store.remove(store.convergent_token(item["value"], exact))
+        return {}
     if more:
         work.rejection = (
             f"a request examines at most {tokens.TOKENS_OF_VALUE_MAX:,} tokens of a value: the matching ones were"
             " deleted, but others may remain. To delete all tokens of the value, repeat the request with"
-            " expiration=any until it succeeds. To delete only some, name one expiration time per request"
+            " expiration=any until it succeeds. To delete only some convergent tokens, name one expiration"
+            " time per request"
         )
     return {}
 

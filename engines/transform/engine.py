@@ -29,7 +29,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.engines.transform import encode_decode as coding
-from holdfast.engines.transform import templates, tokens
+from holdfast.engines.transform import safeguards, templates, tokens
 from holdfast.engines.transform.ff1 import RADIX_MAX
 from holdfast.engines.transform.records import (
     ALPHABETS,
@@ -47,6 +47,7 @@ from holdfast.engines.transform.records import (
     Template,
     Transformation,
     alphabet_of,
+    find_template,
     template_of,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -57,6 +58,7 @@ _PAGE = 25
 """How many tokens to delete in one write, without yielding to the event loop."""
 
 _FILTER = Text("A glob that selects the names to list. * matches any characters.", default="*")
+_FORCE = Boolean("Accept a template with which FPE values may not decode to their originals.", default=False)
 _ROLE: Mapping[str, Field] = {
     "transformations": Texts(
         "The transformations that the role may use.",
@@ -76,6 +78,7 @@ _TEMPLATE: Mapping[str, Field] = {
         "The format of an encoded value, such as $1-$2. If empty, the input's format is preserved.", default=None
     ),
     "decode_formats": Metadata("Named formats for decoded values.", default=None),
+    "force": _FORCE,
 }
 _COMMON: Mapping[str, Field] = {
     "allowed_roles": Texts(
@@ -103,6 +106,7 @@ _PARAMETERS: Mapping[str, Mapping[str, Field]] = {
         ),
         **_COMMON,
         **_KEYED,
+        "force": _FORCE,
     },
     MASKING: {
         **_TEMPLATES,
@@ -166,6 +170,7 @@ class TransformEngine:
         "transformation/{name...}",
         "validate/{role}",
     )
+    attention = safeguards.CHECKS
     period_s = 60.0
     work_folders = ("gone", DUE)
 
@@ -332,6 +337,8 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     folder, _, name = ctx.path.partition("/")
     _check_name(name)
+    if folder in ("template", "alphabet"):
+        await safeguards.check_unused(view, ctx.path)
     if folder == "transformation":
         transformation = await find(view, ctx.path, Transformation)
         if transformation is not None and transformation.type != MASKING and not transformation.deletion_allowed:
@@ -347,7 +354,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 def _provided_parameters(ctx: HandlerContext) -> dict[str, Any]:
-    return {name: value for name, value in ctx.data.items() if value is not None}
+    return {name: value for name, value in ctx.data.items() if value is not None and name != "force"}
 
 
 def _check_name(name: str) -> None:
@@ -386,6 +393,11 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     after = Template(**sent) if before is None else msgspec.structs.replace(before, **sent)
     templates.check_formats(after.pattern, [after.encode_format, *after.decode_formats.values()])
     await alphabet_of(view, after.alphabet)
+    changes_encoding = before is None or msgspec.structs.replace(before, decode_formats=after.decode_formats) != after
+    if changes_encoding and not ctx.data["force"]:
+        await safeguards.check_format(ctx, view, after)
+        if user := await safeguards.find_user(view, ctx.path):
+            await safeguards.check_change(ctx, view, user, before, after)
     save(view, ctx.path, after)
     return Response()
 
@@ -416,7 +428,11 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     sent = {field: value for field, value in sent.items() if field in _PARAMETERS[kind] and field != "stores"}
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
-        await template_of(view, after.template)
+        template = await template_of(view, after.template)
+        if kind == FPE and not ctx.data["force"] and (before is None or before.template != after.template):
+            await safeguards.check_format(ctx, view, template)
+            if before is not None:
+                await safeguards.check_change(ctx, view, name, await find_template(view, before.template), template)
     if len(after.masking_character[:1]) != 1:
         raise InvalidArgument("masking_character must be one character", field="masking_character")
     save(view, path, msgspec.structs.replace(after, masking_character=after.masking_character[0]))

@@ -97,17 +97,28 @@ TEMPLATES: Mapping[str, Template] = {
 """The built-in templates, available in every mount."""
 
 
+async def find_alphabet(view: StorageView, name: str) -> str | None:
+    """Return an alphabet's characters, or None."""
+    record = ALPHABETS.get(name) or await find(view, f"alphabet/{name}", Alphabet)
+    return None if record is None else record.alphabet
+
+
+async def find_template(view: StorageView, name: str) -> Template | None:
+    """Return a built-in or stored template, or None."""
+    return TEMPLATES.get(name) or await find(view, f"template/{name}", Template)
+
+
 async def alphabet_of(view: StorageView, name: str) -> str:
     """Return an alphabet's characters. Raise InvalidArgument if it does not exist."""
-    record = ALPHABETS.get(name) or await find(view, f"alphabet/{name}", Alphabet)
-    if record is None:
+    alphabet = await find_alphabet(view, name)
+    if alphabet is None:
         raise InvalidArgument("the alphabet does not exist: create it at alphabet/<name>", field="alphabet")
-    return record.alphabet
+    return alphabet
 
 
 async def template_of(view: StorageView, name: str) -> Template:
     """Return a built-in or stored template. Raise InvalidArgument if it does not exist."""
-    template = TEMPLATES.get(name) or await find(view, f"template/{name}", Template)
+    template = await find_template(view, name)
     if template is None:
         raise InvalidArgument("the template does not exist: create it at template/<name>", field="template")
     return template

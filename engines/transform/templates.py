@@ -68,16 +68,21 @@ def replace_groups(value: str, spans: Sequence[tuple[int, int]], text: str) -> t
 
 def expand_format(pattern: str, format_: str, groups: Sequence[str]) -> str:
     """Expand $1, ${1} and ${name} in a format. Raise InvalidArgument for an unknown group."""
-    names = compile_pattern(pattern).groupindex
+    return _GROUP_REFERENCE.sub(lambda reference: groups[_group_number(pattern, reference) - 1], format_)
 
-    def group(found: re.Match[str]) -> str:
-        name = found[1] or found[2] or found[3]
-        number = int(name) if name.isdecimal() else names.get(name, 0)
-        if not 0 < number <= len(groups):
-            raise InvalidArgument("the format refers to a capture group that the pattern does not have", field="format")
-        return groups[number - 1]
 
-    return _GROUP_REFERENCE.sub(group, format_)
+def referenced_groups(pattern: str, format_: str) -> list[int]:
+    """Return the numbers of the groups in a format, in its order."""
+    return [_group_number(pattern, reference) for reference in _GROUP_REFERENCE.finditer(format_)]
+
+
+def _group_number(pattern: str, reference: re.Match[str]) -> int:
+    regex = compile_pattern(pattern)
+    name = reference[1] or reference[2] or reference[3]
+    number: int = int(name) if name.isdecimal() else regex.groupindex.get(name, 0)
+    if not 0 < number <= regex.groups:
+        raise InvalidArgument("the format refers to a capture group that the pattern does not have", field="format")
+    return number
 
 
 def check_formats(pattern: str, formats: Sequence[str]) -> None:

@@ -5,7 +5,7 @@ without the token.
 from __future__ import annotations
 
 import hmac
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import BadRecord, undecodable
 from holdfast.core.plugin.helpers.due_index import due_at
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import find, save
 from holdfast.engines.transform.records import Key, Transformation
 from holdfast.proto.errors import InvalidArgument
@@ -93,11 +94,29 @@ class TokenStore:
         """Return the expiration times of a value's unexpired tokens (0 means never), and whether some of its tokens
         were not examined.
         """
+        entries, more = await self._read_index(value)
+        return sorted({end for end in entries.values() if not self._ended(end)}), more
+
+    async def remove_of_value(self, value: str, selects: Callable[[int], bool]) -> tuple[int, bool]:
+        """Delete a value's tokens by their expiration times.
+
+        Return how many unexpired tokens were kept, and whether some tokens were not examined.
+        """
+        entries, more = await self._read_index(value)
+        kept = 0
+        async for mark, end in paced(entries.items()):
+            if selects(end):
+                await remove(self.view, self.name, mark)
+            elif not self._ended(end):
+                kept += 1
+        return kept, more
+
+    async def _read_index(self, value: str) -> tuple[dict[str, int], bool]:
+        """Return the expiration time for the hash of each of a value's tokens, and whether there are more."""
         folder = f"value/{self.name}/{self._mark('value', value)}"
         marks = await self.view.list(folder, limit=TOKENS_OF_VALUE_MAX + 1)
-        stored = [_expiration(await self.view.get(f"{folder}/{mark}")) for mark in marks[:TOKENS_OF_VALUE_MAX]]
-        expirations = sorted({end for end in stored if end is not None and not self._ended(end)})
-        return expirations, len(marks) > TOKENS_OF_VALUE_MAX
+        stored = {mark: _expiration(await self.view.get(f"{folder}/{mark}")) for mark in marks[:TOKENS_OF_VALUE_MAX]}
+        return {mark: end for mark, end in stored.items() if end is not None}, len(marks) > TOKENS_OF_VALUE_MAX
 
     def convergent_token(self, value: str, expires: int) -> str:
         """Derive the convergent token of a value and expiration. Raise InvalidArgument for other transformations."""

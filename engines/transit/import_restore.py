@@ -146,7 +146,8 @@ async def import_version(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Re
         return await _import_into_hsm(hsm, ctx, view, key, key.kind, secret, {})
     number = ctx.data["version"]
     latest = key.versions[key.latest]
-    if not number and version.has_private and not latest.has_private and latest.public == version.public:
+    adds_unrelated_key = ctx.like_vault and latest.public != version.public
+    if not number and version.has_private and not latest.has_private and not adds_unrelated_key:
         number = key.latest
     if number:
         existing = key.versions.get(number)

@@ -84,6 +84,8 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
         return Response(data=body | {"valid": jose.verify(public, data["value"], data["signature"], arguments[1])})
     if operation in (ENCRYPT, WRAP):
         result = jose.encrypt(public, *arguments)
+        if version.hsm:
+            await hsm.check_decryption(label_of(managed.id), version.hsm, kind_of(version), data["algorithm"], result)
     elif version.hsm:
         result = await hsm.use(
             label_of(managed.id), version.hsm, kind_of(version), operation, arguments[1], arguments[0]

@@ -128,7 +128,9 @@ async def test_undecodable_value_is_not_encoded() -> None:
         ({"pattern": r"([01]{12})", "alphabet": "builtin/alphanumeric"}, "too few strings"),
     ):
         await made.ask("update", f"transform/template/{len(template['pattern'])}", template)
-        await made.ask("update", "transform/transformation/ccn", {"template": str(len(template["pattern"]))})
+        await made.ask(
+            "update", "transform/transformation/ccn", {"template": str(len(template["pattern"])), "force": True}
+        )
         value = "0123-4567" if "encode_format" in template else "010101010101"
         with pytest.raises(InvalidArgument, match=problem):
             await made.ask("update", "transform/encode/payments", {"value": value})

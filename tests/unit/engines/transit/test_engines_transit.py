@@ -120,6 +120,7 @@ async def test_ml_kem_encrypts_and_binds_associated_data(parameter_set: str) -> 
         await node.ask("update", "transit/decrypt/a", back)
 
 
+@pytest.mark.vault_mode(False)
 async def test_public_key_is_imported_before_private_key() -> None:
     node = await transit()
     wrapping_key = (await node.ask("read", "transit/wrapping_key"))["public_key"]

@@ -16,6 +16,7 @@ const REASONS = {
   name_conflict: { tone: "warning", label: "Name conflict" },
   duplicate: { tone: "danger", label: "Duplicate key" },
   held: { tone: "warning", label: "Purges held" },
+  irreversible: { tone: "danger", label: "May decode wrongly" },
   unchecked: { tone: "warning", label: "Not checked" },
 } as const;
 
