@@ -101,7 +101,10 @@ async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
         recovered = attributed(ctx, secret.with_deletion(None, None), "recover")
         await store(ctx, view, secret, recovered)
         secret = recovered
-    return Response(data=details_in_list(secret))
+    details = details_in_list(secret)
+    if details["current"]:
+        details["current"]["has_value"] = secret.readable(secret.current, ctx.now)
+    return Response(data=details)
 
 
 async def purge_secret(ctx: HandlerContext, view: StorageView) -> Response:

@@ -125,10 +125,20 @@ async def serve_deleted(vault: Vault) -> AzureResponse:
             await vault.send(Operation.UPDATE, f"{mount}/purge/{name}", {"deleted": True})
             return AzureResponse(204)
         case "POST", [name, "recover"]:
-            metadata = await vault.send(Operation.UPDATE, f"{mount}/recover/{name}")
-            return AzureResponse(200, _bundle(vault, name, _current(metadata)))
+            return await _recover(vault, name)
         case _:
             raise unsupported_path()
+
+
+async def _recover(vault: Vault, name: str) -> AzureResponse:
+    """Recover a deleted secret. Undeleting a version is another right, so this fails if the current one is deleted."""
+    current = _current(await vault.send(Operation.UPDATE, f"{vault.places.secrets}/recover/{name}"))
+    if not current.get("has_value", True):  # a leader of 0.6.0 does not send it
+        raise NotFound(
+            "the secret exists, but its current version was deleted or destroyed through the KV API: set a new value,"
+            f" or restore a deleted version with `holdfast kv undelete -versions={current['version']}`"
+        )
+    return AzureResponse(200, _bundle(vault, name, current))
 
 
 async def _read(vault: Vault, name: str, version: str) -> AzureResponse:
