@@ -178,7 +178,7 @@ class Evaluated(NamedTuple):
     is_repeatable: bool = False
     """Running the write again is as good as replaying its response, so none is recorded for a retry."""
     passes_fence: bool = False
-    """The write revokes a token at a fenced primary."""
+    """A fenced primary allows it: it revokes a token or, without an entry, authenticates a single request."""
 
 
 class CallKind(enum.Enum):

@@ -72,6 +72,8 @@ class Proposal(NamedTuple):
     """False if the preconditions only have to be confirmed."""
     decided_s: float = 0.0
     """See `Evaluated`."""
+    passes_fence: bool = False
+    """A fenced primary may confirm the preconditions."""
 
 
 @dataclass(eq=False, repr=False)
@@ -243,9 +245,11 @@ class Committer:
         if (key := self.queues.contended_key(call, batch)) is not None:
             return _Contended(key)
         fitted = batch if recorder is None else recorder.fit(batch)
-        if evaluated.passes_fence:
+        if evaluated.passes_fence and evaluated.needs_entry:
             fitted = TokenRevocation(*msgspec.structs.astuple(fitted))
-        proposal = Proposal(fitted, stable_at, lock_key, evaluated.needs_entry, evaluated.decided_s)
+        proposal = Proposal(
+            fitted, stable_at, lock_key, evaluated.needs_entry, evaluated.decided_s, passes_fence=evaluated.passes_fence
+        )
         proposing = self._propose(call, proposal)
         match await (self.logins.track(proposing) if _is_local_login(call) else proposing):
             case Applied():
@@ -300,7 +304,8 @@ class Committer:
             await self.consensus.read_barrier(timeout_s=timeout_s)
         if not self.consensus.leads():
             raise NotLeader("this node is not the leader", details={"leader_id": self.consensus.leader_id()})
-        self.check_fence()
+        if not proposal.passes_fence:
+            self.check_fence()
         for precondition in batch.preconditions:
             record = await self.consensus.get(precondition.key)
             if (0 if record is None else record.revision) != precondition.revision:

@@ -31,7 +31,7 @@ from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, co
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.plugin import LoginDenied
-from holdfast.core.request import Response
+from holdfast.core.request import BEARER_LOGINS, Response
 from holdfast.proto.errors import (
     LOGIN_METHOD,
     FailedPrecondition,
@@ -264,7 +264,8 @@ class WritePath:
             await count_use(write, txn, admitted.token)
         issues_token = call.trail.issued_token is not None or effective.route.endpoint in _TOKEN_CREATIONS
         if issues_token and not txn.writes and evaluated.intent is None:  # an empty entry would pass the fence
-            return evaluated._replace(needs_entry=False)
+            # A bearer login's token never leaves the node, so it only authenticates the request that follows.
+            return evaluated._replace(needs_entry=False, passes_fence=call.request.needs == BEARER_LOGINS)
         if primary is None and evaluated.response.auth and _is_plain_renewal(call, admitted):
             return evaluated._replace(is_repeatable=True)
         if effective.route.mount is None and effective.route.endpoint in TOKEN_REVOCATIONS:

@@ -134,8 +134,8 @@ MUTANTS = (
         Edit(
             _COMMITTER,
             "Committer.order",
-            "if not self.consensus.leads(): ...\nself.check_fence()",
-            "if not self.consensus.leads(): ...",
+            "not proposal.passes_fence",
+            "False",
         ),
         _unit("a_batch_token_login_needs_no_log_entry_but_passes_the_fence"),
     ),

@@ -5,13 +5,14 @@ from typing import Any
 import pytest
 from support.azure_in_process import Azure
 from support.core_node import CoreNode, RecordingAuditDevice
+from support.leader_and_follower import Pair
 from support.managed_identity import LIFETIME_S, SUBJECT, TENANT, Issuer
 
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker
 from holdfast.core.quotas.limiter import RateLimiter
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import InvalidArgument, Unavailable
 
 AUDIENCE = "https://example.com"
 ISSUER = Issuer()
@@ -21,7 +22,10 @@ ELSEWHERE = {"cidrs": "10.0.0.0/8", "mode": "enforced", "force": True}
 
 
 async def new_node(**options: Any) -> CoreNode:
-    node = await CoreNode(methods=[JwtMethod()], **options).bootstrap()
+    return await configure(await CoreNode(methods=[JwtMethod()], **options).bootstrap())
+
+
+async def configure(node: CoreNode) -> CoreNode:
     await node.ask("update", "secret/data/db", {"data": {"value": "password"}})
     await node.ask("update", "sys/policies/acl/web", {"policy": 'path "secret/data/db" { capabilities = ["read"] }'})
     await node.ask("update", "sys/auth/jwt", {"type": "jwt"})
@@ -128,3 +132,19 @@ async def test_request_is_audited_with_its_login_and_stores_nothing() -> None:
     assert [entry.path for entry in device.entries if entry.type == "response"] == ["auth/jwt/login", "secret/data/db"]
     assert device.entries[0].data["jwt"] != token
     assert not node.consensus.proposed
+
+
+async def test_fenced_primary_serves_reads_but_issues_no_token() -> None:
+    def check_fence() -> None:
+        if is_fenced:
+            raise Unavailable("fenced")
+
+    is_fenced = False
+    pair = await Pair(methods=lambda: [JwtMethod()], check_fence=check_fence).start()
+    await configure(pair.leader)
+    is_fenced = True
+    assert await read(pair.leader) == 200
+    assert await read(pair.follower) == 200
+    login = {"role": "config/bearer", "jwt": ISSUER.token(AUDIENCE, now=pair.leader.time)}
+    with pytest.raises(Unavailable, match="fenced"):
+        await pair.leader.auth("auth/jwt/login", login, token="")
