@@ -65,6 +65,13 @@ def azure_vault() -> None:
     metavar="ROLE",
     help="JWT role whose tokens are accepted as bearer tokens. Can be repeated. Replaces the list; '' clears it.",
 )
+@click.option(
+    "--add-managed-identity-role",
+    "added_roles",
+    multiple=True,
+    metavar="ROLE",
+    help="JWT role to append to the list for managed identities, which keeps its other roles. Can be repeated.",
+)
 @click.option("--dry-run", is_flag=True, help="Show the changes without making them.")
 @yes_option
 @pass_app
@@ -77,6 +84,7 @@ def apply(
     cidrs: tuple[str, ...],
     enforce: bool | None,
     roles: tuple[str, ...],
+    added_roles: tuple[str, ...],
     dry_run: bool,
     yes: bool,
 ) -> None:
@@ -99,6 +107,7 @@ def apply(
         cidrs=_parse_networks(cidrs),
         enforce=enforce,
         managed_identity_roles=[role.lower() for role in roles if role] if roles else None,
+        added_managed_identity_roles=[role.lower() for role in added_roles if role],
     )
     prefix = _to_prefix(name)
     with app.quiet_client() as client:

@@ -41,6 +41,7 @@ class VaultSettings:
     cidrs: Sequence[str] = ()
     enforce: bool | None = None
     managed_identity_roles: Sequence[str] | None = None
+    added_managed_identity_roles: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -73,10 +74,14 @@ def plan_changes(state: VaultState, settings: VaultSettings) -> list[Change]:
 
 
 def _plan_logins(state: VaultState, settings: VaultSettings) -> Iterator[Change]:
-    roles = settings.managed_identity_roles
-    if roles is not None and list(roles) != list(state.managed_identity_roles):
+    current = list(state.managed_identity_roles)
+    roles = list(current if settings.managed_identity_roles is None else settings.managed_identity_roles)
+    roles += [role for role in dict.fromkeys(settings.added_managed_identity_roles) if role not in roles]
+    if roles != current:
         description = f"set the roles for managed identities to {', '.join(roles) or 'none'}"
-        yield Change(description, f"auth/{state.jwt_mount}/config/bearer", {"roles": list(roles)})
+        if removed := [role for role in current if role not in roles]:
+            description += f", and remove {', '.join(removed)}, whose identities lose access"
+        yield Change(description, f"auth/{state.jwt_mount}/config/bearer", {"roles": roles})
     if not state.has_approle and all(mount.state != "managed" for mount in state.mounts):
         path = f"auth/{state.approle_mount}"
         yield Change(f"enable {path}/ for client secrets", f"sys/{path}", {"type": "approle"})
@@ -146,7 +151,7 @@ def _plan_networks(state: VaultState, settings: VaultSettings) -> Iterator[Chang
         elif settings.enforce is False and mount.enforced_cidrs is not None:
             description = f"stop enforcing {', '.join(mount.enforced_cidrs)} on {mount.path}/"
             yield Change(description, _rule_path(state, mount), None)
-            yield _write_rule(state, mount, settings.cidrs or mount.enforced_cidrs, "staged")
+            yield _write_rule(state, mount, settings.cidrs or mount.staged_cidrs or mount.enforced_cidrs, "staged")
         elif settings.cidrs and set(settings.cidrs) != _latest_list(mount):
             yield _write_rule(state, mount, settings.cidrs, "staged")
 

@@ -1,5 +1,6 @@
 """The plans of `holdfast azure-vault apply` converge, and `sys/diagnostics` reports what they have not covered."""
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -204,3 +205,23 @@ async def test_preview_names_an_exportable_key_that_can_be_recovered() -> None:
     await operator.send("azure/keys/keys/old/config", {"deletion_allowed": True})
     await operator.send("azure/keys/versions/old", None)
     assert any("stay so, including old" in change.description for change in await operator.plan())
+
+
+async def test_no_enforce_keeps_the_staged_list() -> None:
+    operator = await new_operator()
+    await operator.apply(**RESTRICTED)
+    await operator.apply(cidrs=["10.0.0.0/8"])
+    await operator.apply(enforce=False)
+    await operator.apply(enforce=True)
+    assert [list(mount.enforced_cidrs) for mount in (await operator.read()).mounts] == [["10.0.0.0/8"]] * 3
+
+
+async def test_managed_identity_role_is_appended_and_a_removed_one_is_named() -> None:
+    operator = await new_operator()
+    await operator.apply()
+    state = replace(await operator.read(), managed_identity_roles=["web"])
+    (replacement,) = plan_changes(state, VaultSettings(managed_identity_roles=["api"]))
+    assert "remove web" in replacement.description
+    (addition,) = plan_changes(state, VaultSettings(added_managed_identity_roles=["api"]))
+    assert addition.data == {"roles": ["web", "api"]}
+    assert plan_changes(state, VaultSettings(added_managed_identity_roles=["web"])) == []

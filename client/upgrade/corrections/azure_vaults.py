@@ -1,0 +1,29 @@
+"""Corrections of the Azure Key Vault API and of `holdfast azure-vault`."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="Azure secret recovery",
+        change="Recovering a secret returns 404 instead of 200 if its current version stays deleted or destroyed",
+        action="After `kv delete`, use `kv undelete`",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="staged vault networks",
+        change="`azure-vault apply -no-enforce` keeps a staged list, instead of replacing it with the enforced one",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="managed identities",
+        change="A fenced primary serves the reads of managed identities that have used it before",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+)
