@@ -26,6 +26,7 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
 from holdfast.core.leases.token_prefix_revocation import is_token_prefix, revoke_tokens
 from holdfast.core.leases.token_prefix_scan import count_response
+from holdfast.core.leases.wrapping_revocation import also_revoke_wrapping_tokens
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
@@ -251,10 +252,14 @@ class LeasesEngine:
         return with_warning(ctx, response, others)
 
     async def _revoke_under_prefix(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _txn_and_view(tree)
-        prefix = _prefix(ctx)
+        txn, _ = _txn_and_view(tree)
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
             return await revoke_tokens(ctx, txn, relative)
+        return await also_revoke_wrapping_tokens(ctx, txn, await self._revoke_leases(ctx, tree))
+
+    async def _revoke_leases(self, ctx: HandlerContext, tree: StorageView) -> Response:
+        txn, view = _txn_and_view(tree)
+        prefix = _prefix(ctx)
         mounts = await prefixes.mounts_under(txn, prefix)
         searched_max = math.inf if ctx.data["sync"] else prefixes.SEARCHED_MAX  # the deadline still applies
         ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX if _is_synchronous(ctx) else 0, searched_max)
@@ -269,9 +274,13 @@ class LeasesEngine:
         )
 
     async def _revoke_force(self, ctx: HandlerContext, tree: StorageView) -> Response:
-        txn, view = _txn_and_view(tree)
+        txn, _ = _txn_and_view(tree)
         if is_token_prefix(relative := ctx.fields["prefix"].strip("/")):
             return await revoke_tokens(ctx, txn, relative)
+        return await also_revoke_wrapping_tokens(ctx, txn, await self._force_leases(ctx, tree))
+
+    async def _force_leases(self, ctx: HandlerContext, tree: StorageView) -> Response:
+        txn, view = _txn_and_view(tree)
         prefix = _prefix(ctx)
         mounts = await prefixes.mounts_under(txn, prefix)
         ids = await prefixes.find_ids(txn, prefix, mounts, SYNC_MAX)

@@ -1,0 +1,15 @@
+"""Corrections of response wrapping."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="wrapping tokens under a prefix",
+        change="`revoke-prefix` and `revoke-force` also revoke the wrapping tokens that were issued under the prefix",
+        action="",
+        reason="security",
+        check="your clients and scripts",
+    ),
+)
