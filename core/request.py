@@ -87,8 +87,8 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     lenient: the request came through Vault's HTTP API. Implies `ignore_unknown`, and selects that API's defaults.
     ignore_unknown: ignore undeclared parameters with a warning instead of rejecting them.
     as_stored: the gateway accepts a `StoredJson` in a read response. It must accept a decoded object too.
-    certificates: the client's TLS certificate chain as PEM, leaf first. Only for auth method paths. The client has
-        proved that it holds the leaf's key, but the chain is not verified.
+    certificates: the client's TLS certificate chain as PEM, leaf first. Outside auth method paths, only the leaf, for
+        the audit log. The client has proved that it holds the leaf's key, but the chain is not verified.
     headers: the HTTP headers that the audit log records (`http_settings.py`).
     unique_name: reject the write if it would create a name that is stored in another letter case.
     prepared: set by the core for data with many values. It is not forwarded.

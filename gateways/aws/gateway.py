@@ -125,11 +125,13 @@ class AwsGateway:
         def call_of(source: Scope, call_id: str) -> Call:
             nonlocal request_id
             request_id = call_id
+            tls = source.get("extensions", {}).get("tls") or {}
             return Call(
                 id=call_id,
                 request_id=_request_id_of(source),
                 timeout_s=timeout_of(None),
                 remote_address=address_of(source.get("client")),
+                certificates=tuple(tls.get("client_cert_chain", ())),
             )
 
         with CallAccount(self._interceptor.budget, scope) as account:

@@ -95,7 +95,7 @@ def request_of(
         needs=needs,
         lenient=lenient,
         as_stored=as_stored,
-        certificates=call.certificates if "auth/" in path else (),  # several kilobytes, which only logins need
+        certificates=call.certificates if "auth/" in path else call.certificates[:1],  # only logins need the chain
     )
 
 
