@@ -22,6 +22,7 @@ from holdfast.core import audit, tokens
 from holdfast.core.assembly import Guards, Plugins, Settings, build_router
 from holdfast.core.audit import AuditSource
 from holdfast.core.background.worker_pool import WORKER_NICE, WorkerPool
+from holdfast.core.identity.oidc.issuer import store_cluster_address
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import new_mount
 from holdfast.core.namespaces.defaults import initialize_namespace
@@ -167,7 +168,14 @@ class Core:
         batch = BatchTokens(self._gate)
         self._router = build_router(self._plugins, guards, self._intake, stored, batch)
         effects = EffectGuard(self._router, guards.policy or stored, guards.network, runtime)
-        contexts = Contexts(effects, runtime, settings.longest_ttl_s, settings.default_ttl_s, settings.api_url)
+        contexts = Contexts(
+            effects,
+            runtime,
+            settings.longest_ttl_s,
+            settings.default_ttl_s,
+            settings.api_url,
+            members=lambda: [peer.member for peer in self._consensus.status().peers],
+        )
         if self._intake.in_worker:
             contexts.authenticated = WorkerPool(nice=WORKER_NICE)
         guards.limits.add(contexts.authenticated.share, contexts.public.share)
@@ -449,6 +457,7 @@ class Core:
         kv = msgspec.structs.replace(kv, unused=replaceable)
         initialize_namespace(txn, ROOT, {"secret/": kv}, self._runtime.random_bytes)
         audit.create_key(txn.view(audit.AUDIT_PREFIX), self._runtime.random_bytes)
+        store_cluster_address(txn, self._settings.api_url)
         return await self.create_root_token(txn)
 
     def clear_caches(self) -> None:

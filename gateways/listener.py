@@ -28,8 +28,7 @@ from holdfast.gateways.http.server import Server
 from holdfast.gateways.http.settings import ListenerSettings
 from holdfast.gateways.http.sockets import bind_tcp, bind_unix
 from holdfast.gateways.listener_rules import PUBLIC_METRICS_KEY, TIMEOUT_KEY, ReadRules, apply_rules, is_grpc
-from holdfast.gateways.login_page import is_login_page, serve_login_page
-from holdfast.gateways.ui.gateway import is_ui_request, with_custom_headers
+from holdfast.gateways.ui.gateway import UiGateway, with_custom_headers
 from holdfast.gateways.vault.cors import serve_with_cors
 
 FLUSH_S = 0.5
@@ -47,10 +46,10 @@ async def _announce_vault_mode(send: Send, event: Event) -> None:
 
 
 class Gateways:
-    """Dispatches each request to the gateway of its protocol, or serves the OIDC login page.
+    """Dispatches each request to the gateway of its protocol.
 
     grpc: for gRPC and gRPC-Web. vault: for paths under `/v1/`. azure: for Azure Key Vault's paths. aws: for
-        requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, if it is enabled.
+        requests with an X-Amz-Target header. ui: for the web UI under `/ui/`, and the OIDC provider's login.
     get_settings: returns the cluster's settings for CORS and audited headers.
     is_vault_mode: returns whether the cluster is in Vault mode.
     public_metrics: for `sys/metrics` on a listener that serves it without a token.
@@ -63,7 +62,7 @@ class Gateways:
         vault: App,
         azure: App,
         aws: App,
-        ui: App | None = None,
+        ui: UiGateway | None = None,
         get_settings: Callable[[], Awaitable[HttpSettings]] | None = None,
         is_vault_mode: Callable[[], Awaitable[bool]] | None = None,
         public_metrics: App | None = None,
@@ -111,16 +110,13 @@ class Gateways:
         if is_grpc(scope):
             await (partial(serve_grpc_web, self._grpc) if is_grpc_web(scope) else self._grpc)(scope, receive, send)
             return
-        if is_login_page(scope):
-            await serve_login_page(scope, receive, send)
-            return
         if scope["path"] == "/" and scope["method"] == "POST" and any(name == TARGET for name, _ in scope["headers"]):
             await self._aws(scope, receive, send)
             return
         if is_azure_path(scope["path"]):
             await self._azure(scope, receive, send)
             return
-        if self._ui is not None and is_ui_request(scope):
+        if self._ui is not None and self._ui.serves(scope):
             await self._ui(scope, receive, with_custom_headers(send, settings.ui_headers))
             return
         await send_error(send, 404, "nothing is served here: Vault's API is below /v1/")

@@ -71,7 +71,7 @@ def build_client_app(
         ),
         azure=AzureGateway(interceptor, handle, authenticate, config.azure),
         aws=AwsGateway(interceptor, handle, authenticate, signer, config.aws, runtime.now, is_secondary),
-        ui=UiGateway() if config.ui else None,
+        ui=UiGateway(login_only=not config.ui),
     )
     signing_token = partial(token_of_access_key, signer, runtime.now)
     shedder = LoadShedder(

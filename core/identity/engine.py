@@ -11,6 +11,7 @@ from holdfast.core.identity.mfa.enforcements import EnforcementPaths
 from holdfast.core.identity.mfa.logins import enrolment_path
 from holdfast.core.identity.mfa.methods import method_paths
 from holdfast.core.identity.oidc import imports as oidc_imports
+from holdfast.core.identity.oidc.issuer import diagnose_issuers
 from holdfast.core.identity.oidc.provider import ProviderPaths
 from holdfast.core.identity.oidc.settings import settings_paths
 from holdfast.core.identity.oidc.tokens import token_paths
@@ -100,7 +101,9 @@ class IdentityEngine:
         return with_effects(paths, effects.EFFECTS)
 
     async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report aliases from earlier releases that a login in another letter case would not find."""
+        """Report issuers that depend on the node, and aliases that a login in another letter case would not find."""
+        async for finding in diagnose_issuers(view):
+            yield finding
         ids = [id_ async for id_ in directory(view).entities_without_case_index()]
         if ids:  # one finding, because there may be thousands
             yield Finding(

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Container
+from collections.abc import Awaitable, Callable, Container, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 
+from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.worker_pool import (
     UNAUTHENTICATED_NICE,
@@ -15,6 +16,7 @@ from holdfast.core.background.worker_pool import (
     Runner,
     WorkerPool,
 )
+from holdfast.core.identity.engine import IDENTITY_PATH
 from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind
@@ -41,6 +43,7 @@ class Contexts:
     longest_ttl_s: int = LONGEST_TTL_S
     default_ttl_s: int = 0
     api_url: str = ""
+    members: Callable[[], Sequence[Member]] = tuple
     authenticated: WorkerPool = field(default_factory=WorkerPool)
     public: WorkerPool = field(default_factory=lambda: WorkerPool(name="password", nice=UNAUTHENTICATED_NICE))
 
@@ -88,12 +91,19 @@ class Contexts:
             make_password=partial(generate_password, target.txn, scope, random_bytes),
             longest_ttl_s=self.longest_ttl_s,
             default_ttl_s=system_default_ttl_s(self.default_ttl_s, self.longest_ttl_s, vault_mode=target.vault_mode),
-            api_url=self.api_url,
+            api_url=self._receiver_url(request.forwarded_by) if route.mount_path == IDENTITY_PATH else self.api_url,
             mount_ttl_s=(mount.config.default_lease_ttl_s if mount else 0) or self.default_ttl_s,
             mount_max_ttl_s=mount.config.max_lease_ttl_s if mount else 0,
             mount_uuid=mount.uuid if mount else "",
             moved_from=target.moved_from,
         )
+
+    def _receiver_url(self, forwarded_by: str) -> str:
+        """Return the URL of the node that the client called, so that forwarding does not change an OIDC issuer."""
+        for member in self.members() if forwarded_by and self.api_url else ():
+            if member.node_id == forwarded_by:
+                return f"{self.api_url.partition('://')[0]}://{member.api_address}"
+        return self.api_url
 
     def memo(self, routed: RoutedRequest) -> Memo:
         """Return the runner and the results of a request's expensive calls."""

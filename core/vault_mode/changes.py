@@ -219,7 +219,7 @@ DATA: Sequence[Change] = (
     Change(
         "OIDC providers",
         "A provider without an `issuer` uses the one in `identity/oidc/config`.",
-        "It uses the node's API address. To keep its issuer, write `issuer` to the provider first.",
+        "It uses the default API address. To keep its issuer, write `issuer` to the provider first.",
     ),
     Change(
         "PKI certificates",

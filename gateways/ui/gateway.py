@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import gzip
 import hashlib
 import re
@@ -22,6 +23,12 @@ not use up.
 
 _PREFIX, _ASSETS, _PAGE = "/ui/", "/ui/assets/", "index.html"
 
+_LOGIN_PAGE = "login.html"
+"""The UI's login for OIDC providers, with its script and styles inline."""
+
+_PROVIDER_PATH = re.compile(r"/ui/vault/(?:.+/)?identity/oidc/provider/[^/]+/(?:authorize|logout)")
+_CALLBACK_PATH = re.compile(r"/ui/vault/auth/.+/oidc/callback")
+
 _CONTENT_TYPES = {
     ".html": b"text/html; charset=utf-8",
     ".js": b"text/javascript; charset=utf-8",
@@ -30,16 +37,13 @@ _CONTENT_TYPES = {
     ".txt": b"text/plain; charset=utf-8",
 }
 
+_POLICY = (
+    b"default-src 'none'; script-src %b; style-src %b; img-src 'self' data:; connect-src 'self';"
+    b" base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script';"
+    b" trusted-types 'none'"
+)
+
 _HEADERS = (
-    (
-        b"content-security-policy",
-        (
-            b"default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self';"
-            b" base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script';"
-            b" trusted-types 'none'"
-        ),
-    ),
-    (b"cross-origin-opener-policy", b"same-origin"),
     (b"cross-origin-resource-policy", b"same-origin"),
     (b"referrer-policy", b"no-referrer"),
     (b"x-content-type-options", b"nosniff"),
@@ -54,6 +58,7 @@ _ACCEPTS_GZIP = re.compile(rb"\bgzip\b(?! ?; ?q=0(?![.0]{0,3}[1-9]))", re.IGNORE
 class _File:
     content: bytes
     content_type: bytes
+    headers: tuple[tuple[bytes, bytes], ...]
 
     @cached_property
     def compressed(self) -> bytes:
@@ -64,9 +69,27 @@ class _File:
         return b'W/"%b"' % hashlib.sha256(self.content).hexdigest()[:32].encode()
 
 
-def is_ui_request(scope: Scope) -> bool:
-    """Return whether a request is for the web UI, or for an address that redirects to the web UI."""
-    return scope["method"] in ("GET", "HEAD") and (scope["path"] in ("/", "/ui") or scope["path"].startswith(_PREFIX))
+def _load(path: Path) -> _File:
+    content = path.read_bytes()
+    # A page's URL can name a secret, so pages stay out of the browser's disk cache. Assets are revalidated.
+    headers = [*_HEADERS, (b"cache-control", b"no-store" if path.suffix == ".html" else b"no-cache")]
+    if path.name == _LOGIN_PAGE:  # without an opener policy, which would cut an application off from its login popup
+        sources = (_hash_element(content, b"script"), _hash_element(content, b"style"))
+    else:
+        sources = (b"'self'", b"'self'")
+        headers.append((b"cross-origin-opener-policy", b"same-origin"))
+    return _File(content, _CONTENT_TYPES[path.suffix], ((b"content-security-policy", _POLICY % sources), *headers))
+
+
+def _hash_element(page: bytes, tag: bytes) -> bytes:
+    """Return the source expression that allows a page's first inline element with this tag."""
+    element = page.partition(b"<%b" % tag)[2].partition(b"</%b>" % tag)[0]
+    return b"'sha256-%b'" % base64.b64encode(hashlib.sha256(element.partition(b">")[2]).digest())
+
+
+def is_login_path(path: str) -> bool:
+    """Return whether a login through an OIDC provider needs this path, so that it is served without the UI too."""
+    return bool(_PROVIDER_PATH.fullmatch(path) or _CALLBACK_PATH.fullmatch(path))
 
 
 def with_custom_headers(send: Send, custom: Mapping[str, Sequence[str]]) -> Send:
@@ -89,33 +112,38 @@ class UiGateway:
     """The ASGI application for the web UI. Every path outside /ui/assets/ returns the page, which does the routing.
 
     The files are read once, so that a package upgrade does not change the UI of a running node.
+    login_only: the UI is disabled, except for the login of the OIDC providers.
     """
 
-    def __init__(self, bundle: Path = BUNDLE) -> None:
-        self._files = {
-            path.name: _File(path.read_bytes(), _CONTENT_TYPES[path.suffix])
-            for path in bundle.glob("*")
-            if path.suffix in _CONTENT_TYPES
-        }
+    def __init__(self, bundle: Path = BUNDLE, *, login_only: bool = False) -> None:
+        paths = bundle.glob(_LOGIN_PAGE if login_only else "*")
+        self._files = {path.name: _load(path) for path in paths if path.suffix in _CONTENT_TYPES}
+        self._login_only = login_only
         self._unsent_bytes = 0
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  (ASGI)
-        """Serve one request for which `is_ui_request` is true."""
+    def serves(self, scope: Scope) -> bool:
+        """Return whether a request is for this gateway, or for an address that redirects to it."""
         path: str = scope["path"]
+        if scope["method"] not in ("GET", "HEAD"):
+            return False
+        return is_login_path(path) if self._login_only else path in ("/", "/ui") or path.startswith(_PREFIX)
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  (ASGI)
+        """Serve one request for which `serves` is true."""
+        path: str = scope["path"]
+        page = _LOGIN_PAGE if self._login_only or _PROVIDER_PATH.fullmatch(path) else _PAGE
         if not path.startswith(_PREFIX):
             await self._respond(send, 307, [(b"location", _PREFIX.encode()), (b"content-length", b"0")])
-        elif _PAGE not in self._files:
+        elif page not in self._files:
             await send_error(send, 404, "this installation lacks the web UI's files; in a checkout, run `make ui`")
-        elif file := self._files.get(path.removeprefix(_ASSETS) if path.startswith(_ASSETS) else _PAGE):
+        elif file := self._files.get(path.removeprefix(_ASSETS) if path.startswith(_ASSETS) else page):
             await self._send_file(scope, send, file)
         else:
             await send_error(send, 404, "the web UI has no such file")
 
     async def _send_file(self, scope: Scope, send: Send, file: _File) -> None:
         request_headers = dict(scope["headers"])
-        # The page's URL can name a secret, so the page stays out of the browser's disk cache. Assets are revalidated.
-        caching = b"no-store" if file is self._files[_PAGE] else b"no-cache"
-        headers = [*_HEADERS, (b"cache-control", caching), (b"etag", file.etag)]
+        headers = [*file.headers, (b"etag", file.etag)]
         if file.etag in request_headers.get(b"if-none-match", b""):
             await self._respond(send, 304, headers)
             return

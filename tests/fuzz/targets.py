@@ -29,7 +29,6 @@ from holdfast.engines.gcp import bindings
 from holdfast.engines.kv import resource_policy
 from holdfast.engines.ldap import ldif
 from holdfast.engines.pki import encoding as pki_forms
-from holdfast.gateways import login_page
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.aws import signature
 from holdfast.gateways.azure import requests as azure_requests
@@ -37,6 +36,7 @@ from holdfast.gateways.common import forms
 from holdfast.gateways.grpc import frames as grpc_frames
 from holdfast.gateways.http import addresses, header_compression
 from holdfast.gateways.http.settings import ListenerSettings
+from holdfast.gateways.ui.gateway import is_login_path
 from holdfast.gateways.vault import errors as vault_refusals
 from holdfast.gateways.vault import requests as vault_requests
 from holdfast.proto.errors import HoldfastError, InvalidArgument, Unauthenticated, Unimplemented
@@ -77,7 +77,7 @@ def _route_url(data: bytes) -> None:
     """Process a request line as the gateways do before authentication."""
     raw_path, _, query = data.partition(b"?")
     decoded = forms.unquote(raw_path).decode(errors="replace")
-    login_page.is_login_page({"method": "GET", "path": decoded})
+    is_login_path(decoded)
     if azure_requests.is_azure_path(decoded):
         azure_requests.path_of(raw_path)
         azure_requests.query_of(query)

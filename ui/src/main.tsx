@@ -7,8 +7,11 @@ import { App } from "./app/App";
 import { watchSession } from "./app/lifecycle";
 import { watchSeal } from "./app/seal";
 import { redirectVaultUrl } from "./app/vaultUrls";
+import { returnToProviderPage } from "./screens/entry/oidc";
 
-redirectVaultUrl();
-watchSeal();
-watchSession();
-render(<App />, document.getElementById("app") as HTMLElement);
+if (!returnToProviderPage()) {
+  redirectVaultUrl();
+  watchSeal();
+  watchSession();
+  render(<App />, document.getElementById("app") as HTMLElement);
+}

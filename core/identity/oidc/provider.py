@@ -20,8 +20,9 @@ from holdfast.core.identity.context import identity_prefix, store_of
 from holdfast.core.identity.effective_identity import policies_of
 from holdfast.core.identity.fields import Name
 from holdfast.core.identity.oidc import claims, signing
+from holdfast.core.identity.oidc.issuer import issuer_of
 from holdfast.core.identity.oidc.records import EVERY, ClaimScope, Client, Code, Provider, Store, decode
-from holdfast.core.identity.oidc.tokens import as_json, issuer_of
+from holdfast.core.identity.oidc.tokens import as_json
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
     Caller,
@@ -94,7 +95,7 @@ class ProviderPaths:
         self._batch = batch
 
     def paths(self) -> Sequence[PathSpec]:
-        """Return the discovery, keys, authorize, token and userinfo paths."""
+        """Return the discovery, keys, login options, authorize, token and userinfo paths."""
         base, captures = "oidc/provider/{name}", {"name": "Name of the OIDC provider."}
         authorize = OperationSpec(
             _authorize,
@@ -112,6 +113,11 @@ class ProviderPaths:
                 _discovery, "Read the provider's OpenID Connect discovery document."
             ),
             "/.well-known/keys": OperationSpec(_keys, "Read the public signing keys as a JWKS."),
+            "/login-options": OperationSpec(
+                _login_options,
+                "Check a client's redirect URI before a login, and read the login page's options.",
+                {name: _AUTHORIZE[name] for name in ("client_id", "redirect_uri")},
+            ),
         }
         return (
             *(
@@ -222,15 +228,33 @@ async def _authorize(ctx: HandlerContext, tree: StorageView) -> Response:
         return rejected.answer(ctx.data["state"])
 
 
-async def _issue_code(ctx: HandlerContext, txn: Transaction) -> Response:
-    store, data, name = Store(txn.view(ctx.scope.shared())), ctx.data, ctx.fields["name"]
-    provider, client = await store.provider(name), await store.client_of(data["client_id"])
+async def _login_options(ctx: HandlerContext, view: StorageView) -> Response:
+    """The login page has no token yet, but must return errors such as `login_required` only to a registered URI."""
+    try:
+        provider, _ = await _check_client(ctx, Store(view))
+    except _OAuthError as rejected:
+        return rejected.answer()
+    return as_json({"keep_session": provider.keep_session is True})
+
+
+async def _check_client(ctx: HandlerContext, store: Store) -> tuple[Provider, Client]:
+    """Return a request's provider and client, if its redirect URI may receive the response."""
+    data = ctx.data
+    provider = await store.provider(ctx.fields["name"])
+    client = await store.client_of(data["client_id"])
     if provider is None:
         raise NotFound("no such provider: see identity/oidc/provider")
     if client is None or not {client.id, EVERY} & set(provider.allowed):
         raise _OAuthError("invalid_client_id", "the client does not exist, or the provider does not allow it")
     if not any(_same_uri(data["redirect_uri"], registered) for registered in client.redirect_uris):
         raise _OAuthError("invalid_redirect_uri", "redirect_uri is not one of the client's redirect_uris")
+    return provider, client
+
+
+async def _issue_code(ctx: HandlerContext, txn: Transaction) -> Response:
+    store = Store(txn.view(ctx.scope.shared()))
+    data = ctx.data
+    provider, client = await _check_client(ctx, store)
     if not data["response_type"]:
         raise _OAuthError("invalid_request", "response_type is missing: it must be code")
     if data["response_type"] != "code":
@@ -257,7 +281,7 @@ async def _issue_code(ctx: HandlerContext, txn: Transaction) -> Response:
         raise _OAuthError("max_age_violation", "the user logged in more than max_age ago and must log in again")
     text = ctx.random_bytes(32).hex()
     code = Code(
-        provider=name,
+        provider=ctx.fields["name"],
         client_id=client.id,
         entity_id=caller.entity_id,
         redirect_uri=data["redirect_uri"],
@@ -399,11 +423,13 @@ async def _discovery(ctx: HandlerContext, view: StorageView) -> Response:
         raise NotFound("no such provider: see identity/oidc/provider")
     issuer = await issuer_of(store, ctx, provider.issuer, f"/provider/{name}")
     base = issuer.partition("/v1/")[0]
+    pages = f"{base}/ui/vault/{ctx.scope.path}identity/oidc/provider/{name}"
     return as_json(
         {
             "issuer": issuer,
             "jwks_uri": f"{issuer}/.well-known/keys",
-            "authorization_endpoint": f"{base}/ui/vault/{ctx.scope.path}identity/oidc/provider/{name}/authorize",
+            "authorization_endpoint": f"{pages}/authorize",
+            **({"end_session_endpoint": f"{pages}/logout"} if provider.keep_session is True else {}),
             "token_endpoint": f"{issuer}/token",
             "userinfo_endpoint": f"{issuer}/userinfo",
             "request_parameter_supported": False,

@@ -38,7 +38,7 @@ class Config(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     issuer: str = ""
     imported_address: str = ""
-    """The `api_addr` of the imported Vault. It replaces the node's own address as the default issuer."""
+    """The `api_addr` of the imported Vault. It replaces the default issuer (`issuer.py`)."""
 
 
 class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
@@ -122,6 +122,8 @@ class Provider(msgspec.Struct, frozen=True, kw_only=True):
     issuer: str = ""
     allowed: tuple[str, ...] = ()
     scopes: tuple[str, ...] = ()
+    keep_session: bool | msgspec.UnsetType = msgspec.UNSET
+    """Whether the browser keeps a login for other applications. It is stored from feature level 6."""
 
 
 class Code(msgspec.Struct, frozen=True, kw_only=True):
@@ -154,6 +156,7 @@ class Store:
     """Reads and writes OIDC records. view: the namespace's core prefix."""
 
     def __init__(self, view: StorageView) -> None:
+        self.namespace_view = view
         self.view = store_of(view, "oidc")
         self._namespace = view
 

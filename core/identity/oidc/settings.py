@@ -15,6 +15,7 @@ from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
 from holdfast.common.hcl import plain
 from holdfast.core.identity import fields
 from holdfast.core.identity.oidc import claims, retention, signing
+from holdfast.core.identity.oidc.issuer import default_issuer_base
 from holdfast.core.identity.oidc.records import (
     ALLOW_ALL,
     DAY_S,
@@ -29,8 +30,8 @@ from holdfast.core.identity.oidc.records import (
     Role,
     Store,
 )
-from holdfast.core.identity.oidc.tokens import default_issuer_base
 from holdfast.core.plugin import (
+    Boolean,
     Duration,
     FeatureLevel,
     Field,
@@ -121,6 +122,9 @@ _PROVIDER: Mapping[str, Field] = {
     "allowed_client_ids": Texts("Client IDs that may use the provider; * for all.", default=None),
     "scopes_supported": fields.Names(
         "Names of the scopes that clients may request.", default=None, refers_to=Reference("scope", "oidc/scope")
+    ),
+    "keep_session": Boolean(
+        "Keep a user's login in the browser for other applications, until a logout or 15 minutes without use."
     ),
 }
 _PROVIDER_FILTER: Mapping[str, Field] = {"allowed_client_id": Text("List only the providers that allow this client.")}
@@ -484,6 +488,11 @@ async def _write_provider(ctx: HandlerContext, store: Store, name: str) -> None:
     changes = _supplied(ctx, {"allowed_client_ids": "allowed", "scopes_supported": "scopes"})
     if (issuer := ctx.data["issuer"]) is not None:
         changes["issuer"] = issuer and checked_issuer(issuer)
+    level = await store.view.feature_level()
+    if ctx.data["keep_session"]:
+        level.require(FeatureLevel.V0_7, "keep_session")
+    if level >= FeatureLevel.V0_7:
+        changes |= _supplied(ctx, {"keep_session": "keep_session"})
     provider = msgspec.structs.replace(await store.provider(name) or Provider(), **changes)
     for scope in provider.scopes:
         if await store.get(f"scope/{scope}", ClaimScope) is None:
@@ -500,4 +509,5 @@ async def _show_provider(ctx: HandlerContext, store: Store, name: str) -> dict[s
         "issuer": f"{base}/v1/{ctx.scope.path}identity/oidc/provider/{name}" if base else "",
         "allowed_client_ids": list(provider.allowed),
         "scopes_supported": list(provider.scopes),
+        **({} if provider.keep_session is msgspec.UNSET else {"keep_session": provider.keep_session}),
     }

@@ -8,6 +8,7 @@ from typing import Any
 from holdfast.common import json_codec
 from holdfast.core.identity.context import directory
 from holdfast.core.identity.oidc import claims, signing
+from holdfast.core.identity.oidc.issuer import issuer_of
 from holdfast.core.identity.oidc.records import EVERY, Key, Role, Store
 from holdfast.core.plugin import (
     Field,
@@ -75,30 +76,6 @@ def as_json(body: Mapping[str, Any], status: int = 200) -> Response:
     return Response(raw=RawBody(content_type="application/json", body=encoded, status=status))
 
 
-async def default_issuer_base(store: Store, ctx: HandlerContext, *, of_provider: bool) -> str:
-    """Return the configured issuer, or else the API address. In Vault mode, providers prefer the address."""
-    config = await store.config()
-    address = config.imported_address or ctx.api_url
-    if of_provider and ctx.vault_mode and address:
-        return address
-    return config.issuer or address
-
-
-async def issuer_of(store: Store, ctx: HandlerContext, own: str = "", below: str = "") -> str:
-    """Return the issuer URL. Its base defaults to this node's API address, as in Vault.
-
-    own: an OIDC provider's own base URL, which overrides the issuer in the namespace's configuration.
-    below: the path to append after `identity/oidc`, such as "/provider/<name>".
-    """
-    base = own or await default_issuer_base(store, ctx, of_provider=bool(below))
-    if not base:
-        raise FailedPrecondition(
-            "no issuer is configured: write the address at which clients reach this cluster as issuer to"
-            " identity/oidc/config, such as https://vault.example:8200"
-        )
-    return f"{base}/v1/{ctx.scope.path}identity/oidc{below}"
-
-
 async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     store = Store(view)
     role = await store.get(f"role/{ctx.fields['name']}", Role)
@@ -141,7 +118,7 @@ async def _introspect(ctx: HandlerContext, view: StorageView) -> Response:
         payload = signing.verify(await _role_keys(store), ctx.data["token"], ctx.now, **expected)
     except signing.InvalidToken as error:
         return _inactive(str(error))
-    # The default issuer has the address of the node that signed the token, so only its path is compared. The path
+    # The default issuer may be the address of the node that signed it, so only its path is compared. The path
     # excludes the ID tokens of OIDC providers, which may be signed with the same keys.
     if not str(payload.get("iss")).endswith(f"/v1/{ctx.scope.path}identity/oidc"):
         return _inactive("error validating claims: the token has another issuer")

@@ -20,6 +20,7 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "core.identity.oidc.records:Provider.keep_session": "`_write_provider` stores it from level 6",
     "cluster.seal.providers.baselines:Baselines": "`prepare` writes nothing below level 6",
     "cluster.seal.providers.records:PreviousWrap": "`ProviderWraps.enrol` replaces no wrap below level 6",
     "cluster.seal.providers.records:ProviderRecord.previous": "`ProviderWraps.enrol` replaces no wrap below level 6",

@@ -213,6 +213,7 @@ IDENTITY = Conformance(
         Sample("read", "oidc/provider/mine"),
         Sample("read", "oidc/provider/mine/.well-known/openid-configuration"),
         Sample("read", "oidc/provider/mine/.well-known/keys"),
+        Sample("read", "oidc/provider/mine/login-options"),
         Sample("read", "oidc/provider/none/.well-known/keys", rejected=NotFound),
         Sample("update", "oidc/role/ci", {"key": "fast", "client_id": "deploy", "ttl": "10m"}),
         Sample("read", "oidc/role/ci"),

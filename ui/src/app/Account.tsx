@@ -3,9 +3,9 @@ import { useState } from "preact/hooks";
 import { api } from "../api/client";
 import { useQuery } from "../api/query";
 import { Badge, Button, CopyButton, Details, Dialog, Time } from "../components";
-import { IDLE_MINUTES, logOut, type TokenInfo } from "./lifecycle";
+import { logOut, type TokenInfo } from "./lifecycle";
 import { confirmLeaving } from "./router";
-import { type Session, useSession } from "./session";
+import { IDLE_MINUTES, type Session, useSession } from "./session";
 
 export function AccountButton() {
   const session = useSession();

@@ -11,7 +11,7 @@ import { Login } from "../screens/entry/Login";
 import { Unseal } from "../screens/entry/Unseal";
 import { AccountButton } from "./Account";
 import { ChallengeDialog } from "./ChallengeDialog";
-import { expiryWarning, idleWarning } from "./lifecycle";
+import { expiryWarning, idleWarning, startSession } from "./lifecycle";
 import { NamespaceButton } from "./Namespaces";
 import { PaletteButton } from "./Palette";
 import { currentNamespace, hasUnsavedChanges, href, matchRoute, navigate, useLocation } from "./router";
@@ -44,7 +44,7 @@ function Gate() {
     if (!status) return <EntryPage title="Connecting">{error ? <ErrorState error={error} /> : <Loading />}</EntryPage>;
     if (!status.initialized) return <Initialize status={status} />;
     if (status.sealed) return <Unseal status={status} />;
-    if (!session) return <Login />;
+    if (!session) return <Login onLogin={startSession} />;
   }
   return <Workspace key={session?.token} />;
 }

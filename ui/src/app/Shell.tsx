@@ -1,17 +1,24 @@
 import { Menu, Moon, Sun } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import icon from "../../public/icon.svg";
 import { Button, Icon } from "../components";
 import { useStore } from "../lib/store";
-import { Link, useLocation } from "./router";
+import { Link, parseProviderPage, useLocation } from "./router";
 import { GROUPS, type Section } from "./section";
 import { theme, toggleTheme } from "./theme";
 
 export function Brand() {
+  const logo = (
+    <>
+      <img src={icon} alt="" width={26} height={26} />
+      <span>Holdfast</span>
+    </>
+  );
+  if (parseProviderPage(location.pathname)) return <span class="brand">{logo}</span>;
   return (
     <Link to="/" class="brand" aria-label="Holdfast">
-      <img src="/ui/assets/icon.svg" alt="" width={26} height={26} />
-      <span>Holdfast</span>
+      {logo}
     </Link>
   );
 }

@@ -3,11 +3,10 @@ import { ApiError, api, detailsOf, isDenied, lastFailure, request } from "../api
 import { clearToasts } from "../components";
 import { Store } from "../lib/store";
 import { discardDraft, keepDraft, keptDraft, resumeDraft } from "./keptDraft";
+import { endProviderSession } from "./providerSession";
 import { currentNamespace } from "./router";
-import { type Session, session } from "./session";
+import { IDLE_MINUTES, IDLE_MS, type Session, session } from "./session";
 
-export const IDLE_MINUTES = 15;
-const IDLE_MS = IDLE_MINUTES * 60_000;
 const IDLE_WARNING_MS = 60_000;
 const EXPIRY_WARNING_MS = 60_000;
 const RENEW_RETRY_MS = 30_000;
@@ -59,7 +58,7 @@ function offerSession(): void {
   if (session.value) tell({ kind: "offer", session: session.value, activeAt });
 }
 
-function start(started: Session): void {
+export function startSession(started: Session): void {
   setActiveAt(Date.now());
   logoutReason.set("");
   resumeDraft(started.user);
@@ -74,8 +73,8 @@ function lifetimeOf(ttlSeconds: number, renewable: boolean): Pick<Session, "expi
 
 const isInvalidToken = (error: unknown) => isDenied(error) && detailsOf(error).reason === "UNAUTHENTICATED";
 
-/** Start a session with a token that the user already has. Throws ApiError. */
-export async function logInWithToken(token: string): Promise<void> {
+/** Return the session of a token that the user already has. Throws ApiError. */
+export async function sessionOfToken(token: string): Promise<Session> {
   let info: TokenInfo | undefined;
   try {
     info = await api.read<TokenInfo>("auth/token/lookup-self", { token });
@@ -83,7 +82,7 @@ export async function logInWithToken(token: string): Promise<void> {
     if (isInvalidToken(error)) throw new ApiError(403, "This token is not valid here, or it has expired.");
     if (!isDenied(error)) throw error; // a valid token without the default policy cannot look itself up
   }
-  start({
+  return {
     token,
     displayName: info?.display_name || "token",
     user: info?.entity_id || info?.accessor,
@@ -91,12 +90,12 @@ export async function logInWithToken(token: string): Promise<void> {
     issued: false,
     limitedUses: Boolean(info?.num_uses),
     ...lifetimeOf(info?.ttl ?? 0, false),
-  });
+  };
 }
 
-/** Start a session with the response to a login. */
-export function logInWithAuth(auth: Auth): void {
-  start({
+/** Return the session of a login. */
+export function sessionOfAuth(auth: Auth): Session {
+  return {
     token: auth.client_token,
     displayName: auth.metadata?.username ?? auth.metadata?.email ?? auth.metadata?.role ?? "Account",
     user: auth.entity_id || auth.accessor,
@@ -104,7 +103,7 @@ export function logInWithAuth(auth: Auth): void {
     issued: true,
     limitedUses: Boolean(auth.num_uses),
     ...lifetimeOf(auth.lease_duration, auth.renewable && !auth.num_uses),
-  });
+  };
 }
 
 function forget(reason: string): void {
@@ -121,7 +120,11 @@ export async function logOut(reason = "", { revoke = false } = {}): Promise<void
   if (!session.value) return;
   const { token, namespace } = session.value;
   forget(reason);
-  if (!reason) discardDraft(); // the user asked to log out, and confirmed that
+  if (!reason) {
+    // The user asked to log out, and confirmed that.
+    discardDraft();
+    void endProviderSession();
+  }
   tell({ kind: "end", token, reason });
   if (!revoke) return;
   try {

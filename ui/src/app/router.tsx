@@ -31,9 +31,19 @@ function readLocation(): Location {
 export const currentLocation = new Store(readLocation());
 export const useLocation = (): Location => useStore(currentLocation);
 
+const PROVIDER_PAGE = /^\/ui\/vault\/(?:(.+)\/)?identity\/oidc\/provider\/([^/]+)\/(authorize|logout)$/;
+
+/** Parse the address of an OIDC provider's login or logout page, which has its namespace in the path. */
+export function parseProviderPage(url: string): { namespace: string; provider: string; action: string } | undefined {
+  const [, namespace = "", provider, action] = PROVIDER_PAGE.exec(url.split("?")[0] ?? "") ?? [];
+  if (!provider || !action) return undefined;
+  return { namespace: decodeURIComponent(namespace), provider: decodeURIComponent(provider), action };
+}
+
 /** Return the selected namespace without a trailing slash; "" is the root namespace. */
 export function currentNamespace(): string {
-  return (currentLocation.value.query.get("namespace") ?? "").replace(/^\/+|\/+$/g, "");
+  const { path, query } = currentLocation.value;
+  return (parseProviderPage(BASE + path)?.namespace ?? query.get("namespace") ?? "").replace(/^\/+|\/+$/g, "");
 }
 
 export function encodePath(path: string): string {

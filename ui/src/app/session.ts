@@ -3,6 +3,9 @@ import { Store, useStore } from "../lib/store";
 
 const KEY = "holdfast.session";
 
+export const IDLE_MINUTES = 15;
+export const IDLE_MS = IDLE_MINUTES * 60_000;
+
 export interface Session {
   token: string;
   displayName: string;

@@ -16,11 +16,12 @@ SCRIPT = b"// script\n" * 100
 @pytest.fixture
 def ui(tmp_path: Path) -> UiGateway:
     (tmp_path / "index.html").write_bytes(b"the page")
+    (tmp_path / "login.html").write_bytes(b"the login")
     (tmp_path / "app.js").write_bytes(SCRIPT)
     return UiGateway(tmp_path)
 
 
-async def fetch(ui: UiGateway | None, path: str, method: str = "GET", **headers: str) -> tuple[int, dict, bytes]:
+async def fetch(ui: UiGateway, path: str, method: str = "GET", **headers: str) -> tuple[int, dict, bytes]:
     events: list[Any] = []
 
     async def send(event: Any) -> None:
@@ -71,12 +72,16 @@ async def test_only_the_files_of_the_bundle_are_served(ui: UiGateway) -> None:
 
 
 @pytest.mark.parametrize("path", ["/", "/ui/", "/ui/assets/app.js"])
-async def test_a_node_without_the_ui_serves_none_of_it(path: str) -> None:
-    assert (await fetch(None, path))[0] == 404
+async def test_a_node_without_the_ui_serves_no_other_screen(path: str) -> None:
+    assert (await fetch(UiGateway(login_only=True), path))[0] == 404
 
 
-async def test_the_login_page_of_the_oidc_provider_takes_precedence(ui: UiGateway) -> None:
-    assert b"<form" in (await fetch(ui, "/ui/vault/identity/oidc/provider/default/authorize"))[2]
+@pytest.mark.parametrize("page", ["authorize", "logout"])
+async def test_oidc_provider_has_the_login_with_and_without_the_ui(ui: UiGateway, tmp_path: Path, page: str) -> None:
+    for gateway in (ui, UiGateway(tmp_path, login_only=True)):
+        _, headers, body = await fetch(gateway, f"/ui/vault/team/identity/oidc/provider/default/{page}")
+        assert (body, headers["cache-control"]) == (b"the login", "no-store")
+        assert "cross-origin-opener-policy" not in headers, "applications open the page in popups"
 
 
 async def test_a_missing_bundle_is_explained(tmp_path: Path) -> None:

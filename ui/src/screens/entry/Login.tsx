@@ -1,36 +1,58 @@
+import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
 import { messageOf, request } from "../../api/client";
 import { discardDraft, keptDraft } from "../../app/keptDraft";
-import { logInWithAuth, logInWithToken, logoutReason } from "../../app/lifecycle";
+import { logoutReason, sessionOfAuth, sessionOfToken } from "../../app/lifecycle";
 import { currentLocation, currentNamespace, href, setQuery } from "../../app/router";
 import { ServiceBanner } from "../../app/ServiceBanner";
+import type { Session } from "../../app/session";
 import { Alert, Button, Form, Loading, Segmented, TextField } from "../../components";
 import { useStore } from "../../lib/store";
 import { EntryPage } from "./EntryPage";
 import { type LoginResponse, Mfa, type MfaRequirement } from "./Mfa";
 import { beginOidcLogin, finishOidcLogin, isOidcCallback } from "./oidc";
 
-const DEFAULT_MOUNTS = { Token: "token", Password: "userpass", LDAP: "ldap", OIDC: "oidc" } as const;
+const DEFAULT_MOUNTS = {
+  Token: "token",
+  Password: "userpass",
+  LDAP: "ldap",
+  OIDC: "oidc",
+  RADIUS: "radius",
+  GitHub: "github",
+  JWT: "jwt",
+} as const;
 type Method = keyof typeof DEFAULT_MOUNTS;
 const METHODS = Object.keys(DEFAULT_MOUNTS) as Method[];
 
 /** The localStorage key of the last method and its mount, as "TYPE:MOUNT". The `with` parameter has the same form. */
 const LAST_METHOD_KEY = "holdfast.login";
 
-function initialMethod(): [Method, string] {
-  const text = currentLocation.value.query.get("with") ?? localStorage.getItem(LAST_METHOD_KEY) ?? "";
-  const [type, mount = ""] = text.replace(/\/$/, "").split(":");
-  return [METHODS.find((method) => DEFAULT_MOUNTS[method] === type) ?? "Token", mount];
+/** The application for which an OIDC provider asks the user to log in. Its namespace is fixed. */
+export interface Application {
+  name: string;
+  /** How many seconds ago the user may have authenticated. 0 demands a new login, which a token is not. */
+  maxAge?: number;
 }
 
-export function Login() {
+interface LoginProps {
+  onLogin: (session: Session) => unknown;
+  application?: Application;
+  /** Notices above the form. */
+  children?: ComponentChildren;
+}
+
+function initialMethod(methods: Method[], fallback: Method): [Method, string] {
+  const text = currentLocation.value.query.get("with") ?? localStorage.getItem(LAST_METHOD_KEY) ?? "";
+  const [type, mount = ""] = text.replace(/\/$/, "").split(":");
+  return [methods.find((method) => DEFAULT_MOUNTS[method] === type) ?? fallback, mount];
+}
+
+export function Login({ onLogin, application, children }: LoginProps) {
   const [requirement, setRequirement] = useState<MfaRequirement>();
   const [returning, setReturning] = useState(isOidcCallback);
   const [oidcError, setOidcError] = useState("");
-  const accept = ({ auth }: LoginResponse) => {
-    if (auth.mfa_requirement) setRequirement(auth.mfa_requirement);
-    else logInWithAuth(auth);
-  };
+  const accept = ({ auth }: LoginResponse) =>
+    auth.mfa_requirement ? setRequirement(auth.mfa_requirement) : onLogin(sessionOfAuth(auth));
   useLayoutEffect(() => {
     if (!returning) return;
     finishOidcLogin()
@@ -41,9 +63,11 @@ export function Login() {
   const reason = useStore(logoutReason);
   const hasDraft = Boolean(useStore(keptDraft));
 
-  if (requirement) return <Mfa requirement={requirement} onCancel={() => setRequirement(undefined)} />;
+  if (requirement)
+    return <Mfa requirement={requirement} onResponse={accept} onCancel={() => setRequirement(undefined)} />;
   return (
-    <EntryPage title="Log in">
+    <EntryPage title="Log in" description={application && `to continue to ${application.name}`}>
+      {children}
       <ServiceBanner />
       {reason && <Alert>{reason}</Alert>}
       {hasDraft && (
@@ -58,29 +82,49 @@ export function Login() {
         </Alert>
       )}
       {oidcError && <Alert tone="danger">{oidcError}</Alert>}
-      {returning ? <Loading label="Logging in" /> : <LoginForm onResponse={accept} />}
+      {returning ? (
+        <Loading label="Logging in" />
+      ) : (
+        <LoginForm application={application} onLogin={onLogin} onResponse={accept} />
+      )}
     </EntryPage>
   );
 }
 
-function LoginForm({ onResponse }: { onResponse: (response: LoginResponse) => void }) {
-  const [[method, customMount], setMethod] = useState(initialMethod);
+function LoginForm({
+  application,
+  onLogin,
+  onResponse,
+}: LoginProps & { onResponse: (response: LoginResponse) => unknown }) {
+  const methods = METHODS.filter((method) => method !== "Token" || application?.maxAge !== 0);
+  const [[method, customMount], setMethod] = useState(() => initialMethod(methods, application ? "Password" : "Token"));
   const [namespace, setNamespace] = useState(currentNamespace);
   const [name, setName] = useState((method === "OIDC" && currentLocation.value.query.get("role")) || "");
   const [secret, setSecret] = useState("");
   const [optionsOpen] = useState(Boolean(namespace || customMount));
   const mount = customMount.trim().replace(/^\/+|\/+$/g, "") || DEFAULT_MOUNTS[method];
 
+  const logIn = async (path: string, body: object) =>
+    onResponse(await request<LoginResponse>("POST", `auth/${mount}/${path}`, { body, token: "" }));
+  const mountField = method !== "Token" && (
+    <TextField
+      label="Mount path"
+      value={customMount}
+      onChange={(path) => setMethod([method, path])}
+      placeholder={DEFAULT_MOUNTS[method]}
+    />
+  );
   const submit = async () => {
-    setQuery({ namespace: namespace.trim(), with: undefined });
+    if (!application) setQuery({ namespace: namespace.trim(), with: undefined });
     localStorage.setItem(LAST_METHOD_KEY, `${DEFAULT_MOUNTS[method]}:${customMount.trim()}`);
-    if (method === "Token") return logInWithToken(secret.trim());
+    if (method === "Token") return onLogin(await sessionOfToken(secret.trim()));
     if (method === "OIDC" && keptDraft.value) {
       return void window.open(href("/", { with: `oidc:${mount}`, role: name.trim() }), "_blank", "noopener");
     }
-    if (method === "OIDC") return beginOidcLogin(mount, name.trim());
-    const path = `auth/${mount}/login/${name.trim()}`;
-    onResponse(await request<LoginResponse>("POST", path, { body: { password: secret }, token: "" }));
+    if (method === "OIDC") return beginOidcLogin(mount, name.trim(), application?.maxAge);
+    if (method === "GitHub") return logIn("login", { token: secret.trim() });
+    if (method === "JWT") return logIn("login", { role: name.trim(), jwt: secret.trim() });
+    return logIn(`login/${name.trim()}`, { password: secret });
   };
   const select = (next: Method) => {
     setMethod([next, ""]);
@@ -89,12 +133,23 @@ function LoginForm({ onResponse }: { onResponse: (response: LoginResponse) => vo
   };
   return (
     <>
-      <Segmented label="Login method" value={method} options={METHODS} onChange={select} />
+      <Segmented label="Login method" value={method} options={methods} onChange={select} />
       <Form key={method} onSubmit={submit} submitLabel={method === "OIDC" ? "Continue to your provider" : "Log in"}>
-        {method === "Token" ? (
+        {method === "Token" || method === "GitHub" ? (
           <TextField label="Token" type="password" value={secret} onChange={setSecret} required autoFocus />
-        ) : method === "OIDC" ? (
-          <TextField label="Role" value={name} onChange={setName} hint="Leave empty for the default role." autoFocus />
+        ) : method === "OIDC" || method === "JWT" ? (
+          <>
+            <TextField
+              label="Role"
+              value={name}
+              onChange={setName}
+              hint="Leave empty for the default role."
+              autoFocus
+            />
+            {method === "JWT" && (
+              <TextField label="Token" type="password" value={secret} onChange={setSecret} required />
+            )}
+          </>
         ) : (
           <>
             <TextField label="Username" value={name} onChange={setName} autocomplete="username" required autoFocus />
@@ -108,20 +163,17 @@ function LoginForm({ onResponse }: { onResponse: (response: LoginResponse) => vo
             />
           </>
         )}
-        <details open={optionsOpen}>
-          <summary>{method === "Token" ? "Namespace" : "Namespace and mount"}</summary>
-          <div class="stack">
-            <TextField label="Namespace" value={namespace} onChange={setNamespace} placeholder="root" />
-            {method !== "Token" && (
-              <TextField
-                label="Mount path"
-                value={customMount}
-                onChange={(path) => setMethod([method, path])}
-                placeholder={DEFAULT_MOUNTS[method]}
-              />
-            )}
-          </div>
-        </details>
+        {application ? (
+          mountField
+        ) : (
+          <details open={optionsOpen}>
+            <summary>{method === "Token" ? "Namespace" : "Namespace and mount"}</summary>
+            <div class="stack">
+              <TextField label="Namespace" value={namespace} onChange={setNamespace} placeholder="root" />
+              {mountField}
+            </div>
+          </details>
+        )}
       </Form>
     </>
   );

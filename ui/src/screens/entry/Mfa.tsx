@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { api, request } from "../../api/client";
 import { useQuery } from "../../api/query";
-import { type Auth, logInWithAuth } from "../../app/lifecycle";
+import type { Auth } from "../../app/lifecycle";
 import { Async, Details, Form, MaskedValue, Select, TextField } from "../../components";
 import { EntryPage } from "./EntryPage";
 
@@ -23,8 +23,14 @@ export interface LoginResponse {
 
 const nameOf = (method: MfaMethod) => method.name || "your authenticator app";
 
+interface MfaProps {
+  requirement: MfaRequirement;
+  onResponse: (response: LoginResponse) => unknown;
+  onCancel: () => void;
+}
+
 /** The second step of a login. */
-export function Mfa({ requirement, onCancel }: { requirement: MfaRequirement; onCancel: () => void }) {
+export function Mfa({ requirement, onResponse, onCancel }: MfaProps) {
   const { mfa_request_id } = requirement;
   const constraints = Object.values(requirement.mfa_constraints).map((constraint) => constraint.any);
   const [selected, setSelected] = useState(constraints.map((methods) => methods[0]?.id ?? ""));
@@ -34,7 +40,7 @@ export function Mfa({ requirement, onCancel }: { requirement: MfaRequirement; on
   const verify = async () => {
     const mfa_payload = Object.fromEntries(methods.map(({ id }) => [id, [(codes[id] ?? "").replaceAll(" ", "")]]));
     const body = { mfa_request_id, mfa_payload };
-    logInWithAuth((await request<LoginResponse>("POST", "sys/mfa/validate", { body, token: "" })).auth);
+    await onResponse(await request<LoginResponse>("POST", "sys/mfa/validate", { body, token: "" }));
   };
   return (
     <EntryPage title="Verify your login" description="Enter the current code from your authenticator app.">
