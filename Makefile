@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-stalls simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -156,6 +156,10 @@ simulate-stalls: dev ## run SEEDS=200 simulations of disk stalls, CPU starvation
 simulate-founding: SEEDS = 100
 simulate-founding: dev ## run SEEDS=100 self-initializing clusters that grow and lose volumes (SEEDS=17:17 replays seed 17)
 	@HOLDFAST_FOUNDING_SEEDS=$(SEEDS) $(BIN)/pytest -q tests/unit/server/initialization/test_founding_histories.py
+
+simulate-clocks: SEEDS = 200
+simulate-clocks: dev ## run SEEDS=200 simulations of wrong clocks, each beside a twin with correct ones
+	@$(SIMULATE_REPLICATION) --scenario clocks $(SEEDS)
 
 simulate-credentials: SEEDS = 200
 simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rotations against real PostgreSQL, Valkey and LDAP servers

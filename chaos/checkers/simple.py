@@ -180,3 +180,15 @@ class RevokedStaysRevoked:
             "times a revoked token was accepted",
             len(revoked),
         )
+
+
+@dataclass(frozen=True)
+class NothingDestroyed:
+    """Checks that the objects of the retention workload exist at the end (f = retained)."""
+
+    name: str = "nothing-destroyed"
+
+    def check(self, entries: Sequence[Entry], evidence: Evidence) -> Verdict:  # noqa: ARG002
+        outcomes = [entry for entry in entries if entry.f == "retained" and entry.type != "invoke"]
+        gone: list[object] = [{"entry": entry.index, "key": entry.key} for entry in outcomes if entry.type != "ok"]
+        return verdict(self.name, gone, f"{len(outcomes)} objects were retained", "objects are gone", len(outcomes))

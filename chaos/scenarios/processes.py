@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.chaos.checkers.availability import ServesThrough
-from holdfast.chaos.checkers.simple import RevokedStaysRevoked
+from holdfast.chaos.checkers.simple import NothingDestroyed, RevokedStaysRevoked
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.nemesis.client_machines import suspended_client
 from holdfast.chaos.nemesis.clocks import drifting_clock, prepare_clocks, wrong_clock
@@ -12,6 +12,7 @@ from holdfast.chaos.nemesis.processes import kill, lose, pause, rolling_restart
 from holdfast.chaos.nemesis.resource_limits import few_files, little_memory
 from holdfast.chaos.scenario import Scenario, at
 from holdfast.chaos.workload.registers import Registers
+from holdfast.chaos.workload.retention import Retention
 from holdfast.chaos.workload.tokens import Tokens
 
 GONE = lose("minority")
@@ -110,6 +111,19 @@ SCENARIOS = [
         ],
         duration_s=28,
         invariants=safe(RevokedStaysRevoked()),
+    ),
+    Scenario(
+        name="clock-ten-days-ahead",
+        summary="The leader's clock jumps ten days ahead, and later its successor's. Nothing expires or is purged.",
+        workload=[Registers(clients=2, rate=5), Retention()],
+        setup=[prepare_clocks],
+        timeline=[
+            at(3, wrong_clock("leader", 10 * 86_400), until=20),
+            at(14, step_down()),
+            at(25, wrong_clock("leader", 10 * 86_400), until=40),
+        ],
+        duration_s=44,
+        invariants=safe(NothingDestroyed()),
     ),
     # The cluster deduplicates a write for two minutes. By the time this client resumes, every node has restarted and
     # another client has written. The old write must not be applied again.

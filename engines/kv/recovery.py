@@ -136,6 +136,8 @@ async def _may_purge(ctx: HandlerContext) -> bool:
 
 async def purge_due(context: PeriodicContext, view: StorageView) -> bool:
     """Purge a batch of secrets whose recovery window has expired. Return whether more may remain."""
+    if not context.may_purge:
+        return False
 
     async def purge_secret(entry: str, secret_id: str) -> bool:
         path = (await view.get(entry) or b"").decode()

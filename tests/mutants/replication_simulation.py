@@ -33,6 +33,11 @@ EXPECTED_VIOLATIONS = {
         "demotion_forgets_the_former_primary": ("announcement",),
         "no_safety_copy": ("loss",),
     },
+    "clocks": {
+        "one_clock_destroys": ("destruction",),
+        "wall_clock_of_the_leader_decides": ("removal",),
+        "wall_clock_step_stalls_schedules": ("schedules",),
+    },
     "races": {"remote_reads_are_not_validated": ("exit", "internal error")},
     "stalls": {"majority_contact_needs_a_leader": ("recovery",)},
     "credentials": {

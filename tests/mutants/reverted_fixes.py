@@ -1,10 +1,13 @@
-"""Reverted fixes that the simulation of a mistaken operator must find. Reverting one may take several edits."""
+"""Reverted fixes that the simulations of whole nodes must find. Reverting one may take several edits."""
 
+from mutants.clocks import NEVER_HOLD, TRUST_OWN_CLOCK
 from mutants.edit import Edit
 
 _TRANSITIONS = "cluster/replication/transitions.py"
 
 REVERTED_FIXES: dict[str, tuple[Edit, ...]] = {
+    # The leader's fast clock purges protected objects, tidies the CRL and prunes the backups.
+    "one_clock_destroys": (TRUST_OWN_CLOCK, NEVER_HOLD),
     # A fenced primary accepts no login, so nobody without a token can lift the fence.
     "fence_needs_a_token": (
         Edit(

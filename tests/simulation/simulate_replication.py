@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 SCENARIOS = {
     "faults": "replication_sim.run",
     "mistakes": "replication_sim.mistakes.run",
+    "clocks": "clock_sim.run",
     "races": "races.run",
     "stalls": "stall_simulation",
     "credentials": "credentials_sim.run",

@@ -69,6 +69,7 @@ cluster:
   leader kills: integration/cluster/raft/test_node_kill_under_load.py
   power loss: integration/chaos/test_chaos_disks_and_clocks.py::test_a_power_loss_of_all_nodes_loses_no_acknowledged_write
   full disks: integration/server/test_disk_full.py
+  wrong clocks: integration/chaos/test_chaos_disks_and_clocks.py::test_leader_whose_wall_clock_jumps_hands_over_and_the_time_stays
   slow disks: integration/chaos/test_chaos_disks_and_clocks.py::test_leader_with_a_slow_disk_reports_it_and_hands_over
   joining: integration/server/test_join_by_token.py
   autopilot: integration/cluster/raft/test_autopilot.py

@@ -33,6 +33,7 @@ PARTS = {
     "simulate-replication": "make simulate-replication",
     "simulate-stalls": "make simulate-stalls",
     "simulate-mistakes": "make simulate-mistakes",
+    "simulate-clocks": "make simulate-clocks",
     "simulate-races": "make simulate-races",
     "simulate-credentials": "make simulate-credentials",
     "random-migrations": "make random-migrations",

@@ -126,27 +126,19 @@ def test_slow_fsync_on_majority_delays_acknowledgements(world: World) -> None:
     injection.heal()
 
 
-def test_the_wall_clock_of_the_leader_jumps_and_leadership_stays(world: World) -> None:
-    def stays() -> None:
-        leader = eventually(world.cluster.leader, "a node leads")
-        injection = wrong_clock("leader", 3600).inject(world)
-        try:
-            put(world, "clock", 1)
-            with world.cluster.client() as client:
-                shown = client.kv.get("clock").created_time
-            ahead_s = (shown - datetime.now(UTC)).total_seconds()
-            assert 3500 < ahead_s < 3700
-            assert world.cluster.leader() == leader
-        finally:
-            injection.heal()
-
-    def uses_corrected_time() -> None:
-        put(world, "clock", 2)
+def test_leader_whose_wall_clock_jumps_hands_over_and_the_time_stays(world: World) -> None:
+    def uses_correct_time() -> None:
+        put(world, "clock", 1)
         with world.cluster.client() as client:
             assert abs((client.kv.get("clock").created_time - datetime.now(UTC)).total_seconds()) < 100
 
-    eventually_passes(stays, "the leader keeps its office")
-    eventually_passes(uses_corrected_time, "followers, which also evaluate writes, learn the leader's time")
+    eventually(world.cluster.leader, "a node leads")
+    injection = wrong_clock("leader", 3600).inject(world)
+    try:
+        eventually(lambda: world.cluster.leader() not in (None, "", *injection.targets), "another node leads")
+        eventually_passes(uses_correct_time, "the cluster has the majority's time")
+    finally:
+        injection.heal()
 
 
 @pytest.mark.exhaustive
@@ -154,9 +146,9 @@ def test_clock_drift_changes_clock_rate(world: World) -> None:
     def is_ahead() -> None:
         put(world, "drift", 1)
         with world.cluster.client() as client:
-            assert (client.kv.get("drift").created_time - datetime.now(UTC)).total_seconds() > 40
+            assert (client.kv.get("drift").created_time - datetime.now(UTC)).total_seconds() > 10
 
-    injection = drifting_clock("all", 100_000_000).inject(world)
+    injection = drifting_clock("all", 2_000_000).inject(world)
     eventually_passes(is_ahead, "the node that evaluates the write has the leader's fast time")
     injection.heal()
 

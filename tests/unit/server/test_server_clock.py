@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -13,7 +15,9 @@ from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable, Unimplemented
-from holdfast.server.clock_sync import REPORT_VALID_S, ClockSync
+from holdfast.server.clock_agreement import REPORT_VALID_S, Agreement, ClockAgreement
+from holdfast.server.clock_sync import ClockSync
+from holdfast.server.purge_hold import PurgeHold
 
 SKEWS = st.integers(-100_000, 100_000)
 DELAYS = st.integers(0, 64).map(lambda steps: steps / 64)  # exact as floats
@@ -35,7 +39,7 @@ def test_clock_offset_error_is_bounded_by_fastest_round_trip(
 
 
 class Members:
-    """Nodes whose wall clocks are ahead by the given seconds, with a leader that the test chooses."""
+    """Nodes whose wall clocks are ahead by the given seconds. The test chooses the leader, which alone votes."""
 
     def __init__(self, **ahead_s: float) -> None:
         self.leader = ""
@@ -48,7 +52,8 @@ class Members:
         for name, ahead in ahead_s.items():
             self.clocks[name] = ClusterClock(Runtime(wall_clock=lambda ahead=ahead: time() + ahead, monotonic=time))
             member: Any = Member(self, name)
-            self.syncs[name] = ClockSync(self.clocks[name], name, member, member)
+            hold = PurgeHold(Path("/nonexistent"), self.clocks[name].runtime)
+            self.syncs[name] = ClockSync(self.clocks[name], name, member, member, hold)
 
     def elect(self, name: str) -> None:
         self.leader = name
@@ -71,6 +76,12 @@ class Member:
 
     def leads(self) -> bool:
         return self._members.leader == self._name
+
+    def status(self) -> Any:
+        return SimpleNamespace(peers=[SimpleNamespace(member=SimpleNamespace(node_id=self._name, voter=True))])
+
+    def set_eligible(self, *, eligible: bool) -> None:
+        pass
 
     def on_role_change(self, listener: Callable[[Any], None]) -> None:
         self._members.listeners.append(listener)
@@ -132,3 +143,23 @@ async def test_a_follower_of_an_older_release_serves_with_its_own_clock() -> Non
     members.failure = Unimplemented("no such call")
     await asyncio.gather(follower.wait_until_set(5), follower.step())
     assert (members.ahead_s("b"), follower.skew_ms("b")) == (-120, None)
+
+
+def test_paused_leader_waits_for_new_reports_before_it_trusts_its_own_clock() -> None:
+    now_s = 0.0
+    clock = ClusterClock(Runtime(wall_clock=lambda: now_s + 1e6, monotonic=lambda: now_s))
+    votes = ClockAgreement(clock, "a")
+    for name in "bc":
+        votes.report(name, 0)
+    assert (votes.decide("abc"), clock.now_s()) == (Agreement.MAJORITY, 0)
+    now_s += 600
+    assert (votes.decide("abc"), clock.now_s()) == (Agreement.PENDING, 600)
+    for name in "bc":
+        votes.report(name, 50)  # the monotonic clock has missed a part of the pause
+    assert (votes.decide("abc"), clock.now_s()) == (Agreement.MAJORITY, 650)
+
+
+def test_clock_of_a_learner_does_not_count() -> None:
+    votes = ClockAgreement(ClusterClock(Runtime(wall_clock=lambda: 0, monotonic=lambda: 0)), "a")
+    votes.report("learner", 0)
+    assert votes.decide("abc") is Agreement.PENDING

@@ -15,6 +15,7 @@ from typing import Any, Protocol
 import structlog
 from cryptography.hazmat.primitives import serialization
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.context import StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -134,6 +135,9 @@ async def destroy_leftover(hsm: Hsm, context: PeriodicContext, view: StorageView
 
     async def destroy(leftover: str) -> bool:
         since = await view.get(f"{LEFTOVER}/{leftover}")
+        latest = int(context.now.timestamp()) + TAKEN_S
+        if since is not None and is_ahead(int(since), latest):
+            mark_for_destruction(view, leftover, latest)
         if since is None or int(since) > context.now.timestamp():
             return False
         label, _, object_id = leftover.partition(":")

@@ -266,7 +266,8 @@ async def test_a_running_node_renews_its_peer_certificate(nodes: Nodes, age_days
     clock, behind_s = Runtime().wall_clock, age_days * DAY_S
     node = await nodes.start(0, runtime=Runtime(wall_clock=lambda: clock() - behind_s))
     first_expiry_s = node._network.stats().certificate_not_after_s
-    await node._peer_certificate.step(node._network.reload_certificates)
+    pause_s = await node._peer_certificate.step(node._network.reload_certificates)
+    assert pause_s <= 5, "a node cannot connect from the correction of its clock until the next check"
     assert node._network.stats().certificate_not_after_s == first_expiry_s
     behind_s = 0
     await node._peer_certificate.step(node._network.reload_certificates)

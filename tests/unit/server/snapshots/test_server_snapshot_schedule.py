@@ -149,3 +149,32 @@ async def test_restarted_leader_reports_the_snapshot_that_it_finds(
         await schedule.step()
         schedule.stop()
         assert f"holdfast_snapshot_last_found_timestamp_seconds {found_s}\n" in metrics.exposition().decode()
+
+
+async def test_snapshots_continue_after_a_fast_clock_is_corrected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_s = 1000.0
+    error_s = 1e8
+    monkeypatch.setattr(SnapshotSchedule, "_verify", AsyncMock())
+    seal: Any = SimpleNamespace(sealed=False, status=lambda: SimpleNamespace(cluster_id="8a7f0011-1"))
+    metrics = Metrics(version="test")
+    schedule = SnapshotSchedule(
+        SnapshotSettings(target=str(tmp_path / "target"), keep=1),
+        FolderTarget(tmp_path / "target"),
+        folder=tmp_path / "work",
+        maker=FakeSnapshotMaker(lambda: now_s + error_s),
+        consensus=LocalConsensus(),
+        seal=seal,
+        metrics=metrics,
+        check_disk_space=lambda: None,
+        runtime=Runtime(wall_clock=lambda: now_s + error_s, monotonic=lambda: now_s),
+    )
+    await schedule.step()
+    now_s += INITIAL_DELAY_S
+    await schedule.step()
+    error_s = 0
+    await schedule.step()
+    assert [one.created_s for one in await schedule.stored()] == [now_s + 1e8, now_s]
+    assert f"holdfast_snapshot_last_success_timestamp_seconds {now_s}\n" in metrics.exposition().decode()
+    schedule.stop()

@@ -1,0 +1,46 @@
+"""Bugs in handling wrong wall clocks."""
+
+from mutants.edit import Edit
+from mutants.mutant import Mutant
+
+_TEST = "tests/simulation/test_clock_simulation.py::test_"
+
+TRUST_OWN_CLOCK = Edit(
+    "server/clock_agreement.py",
+    "ClockAgreement.decide",
+    "find_confirmed([one for one in offsets_s if one is not None], len(voters))",
+    "[own_s]",
+)
+NEVER_HOLD = Edit(
+    "server/clock_sync.py",
+    "ClockSync.may_purge",
+    "self.agreement is Agreement.MAJORITY and self._hold.check() is None",
+    "True",
+)
+
+MUTANTS = (
+    Mutant(
+        "wall_clock_of_the_leader_decides",
+        "one fast clock revokes every lease",
+        TRUST_OWN_CLOCK,
+        (_TEST + "a_seed_violates_no_invariant", _TEST + "node_with_a_wrong_clock_leads_only_if_no_other_can"),
+    ),
+    Mutant(
+        "wall_clock_step_holds_nothing",
+        "a single node's fast clock purges protected keys and deletes the backups",
+        NEVER_HOLD,
+        (_TEST + "single_node_destroys_nothing_and_resumes_its_schedules",),
+    ),
+    Mutant(
+        "wall_clock_step_stalls_schedules",
+        "after a fast clock is corrected, passwords and keys no longer rotate",
+        Edit("common/clock.py", "is_ahead", "stored_s > latest_s + AHEAD_S_MIN", "False"),
+        (_TEST + "single_node_destroys_nothing_and_resumes_its_schedules",),
+    ),
+    Mutant(
+        "wall_clock_is_used_before_reports",
+        "a node that starts with a fast clock and is elected acts on that clock",
+        Edit("server/clock_sync.py", "ClockSync.has_time", "bool(self._checked_leader)", "True"),
+        (_TEST + "restarted_leader_waits_for_the_other_clocks",),
+    ),
+)

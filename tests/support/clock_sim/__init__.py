@@ -1,0 +1,1 @@
+"""A cluster with wrong clocks, beside a twin with correct ones."""
