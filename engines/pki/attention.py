@@ -9,11 +9,10 @@ from collections.abc import AsyncIterator
 from datetime import UTC, datetime, timedelta
 
 import msgspec
-from cryptography import x509
 
 from holdfast.core.plugin import Operation, StorageView
-from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject
-from holdfast.engines.pki import records
+from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
+from holdfast.engines.pki import hierarchy, records
 from holdfast.engines.pki.issuance import read_time
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.role import Role
@@ -23,8 +22,24 @@ from holdfast.proto.errors import InvalidArgument
 async def _inspect_issuer(context: AttentionContext, view: StorageView, issuer_id: str) -> AsyncIterator[Item]:
     if (issuer := await records.find(view, f"issuers/{issuer_id}", records.Issuer)) is not None:
         subject = Subject(Kind.ISSUER, f"issuer/{issuer_id}", (Operation.LIST, "issuers/"))
-        for item in context.check_expiry(subject, _expiry(issuer)):
+        items = context.check_expiry(subject, _expiry(issuer))
+        if not items and await _needs_successor(context, view, issuer):
+            detail = "the root is in the last fifth of its lifetime: import and distribute its successor"
+            items = [Item(subject, Reason.EXPIRING, _expiry(issuer), detail=detail)]
+        for item in items:
             yield item
+
+
+async def _needs_successor(context: AttentionContext, view: StorageView, issuer: records.Issuer) -> bool:
+    """Return whether an offline root is due for rotation, which takes much longer than the usual warning allows."""
+    facts = hierarchy.describe(issuer.certificate)
+    if issuer.key_id or issuer.revoked or not facts.is_root:
+        return False
+    if context.now.timestamp() < facts.not_after - (facts.not_after - facts.not_before) / 5:
+        return False
+    issuers = (await records.load_issuers(view)).values()
+    others = (hierarchy.describe(other.certificate) for other in issuers if not other.revoked)
+    return not any(other.is_root and other.not_after > facts.not_after for other in others)
 
 
 async def _inspect_role(context: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:
@@ -67,7 +82,7 @@ async def _inspect_managed(context: AttentionContext, view: StorageView, name: s
 
 
 def _expiry(issuer: records.Issuer) -> datetime:
-    return x509.load_der_x509_certificate(issuer.certificate).not_valid_after_utc
+    return datetime.fromtimestamp(hierarchy.describe(issuer.certificate).not_after, UTC)
 
 
 CHECKS = (

@@ -157,7 +157,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     )
     plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
     certificate = await ctx.compute(certificates.sign, plan, _self_signer(ctx, private))
-    issuer_id = await issuers.add(ctx, view, certificate, key_id, data["issuer_name"])
+    issuer_id = await issuers.add(ctx, view, certificate, data["issuer_name"])
     issuer = (await records.resolve_issuer(view, issuer_id))[1]
     if ctx.like_vault:  # Vault signs a root's CRLs as it signed the root
         issuer = msgspec.structs.replace(issuer, revocation_algorithm=certificates.algorithm_of(certificate))
@@ -173,6 +173,17 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     }
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     return Response(data=body | identifiers, warnings=(*warnings, *await _missing_url_warnings(view)))
+
+
+async def rotate_root(ctx: HandlerContext, view: StorageView) -> Response:
+    """Generate another root CA. Its default name is `next`, which `root/replace` selects."""
+    if ctx.data["issuer_name"]:
+        return await generate_root(ctx, view)
+    if not records.resolve((await records.load_index(view)).issuers, "next", ""):
+        return await generate_root(msgspec.structs.replace(ctx, data={**ctx.data, "issuer_name": "next"}), view)
+    response = await generate_root(ctx, view)
+    warning = 'the new issuer has no name, because another is named "next": pass its id to root/replace as default'
+    return msgspec.structs.replace(response, warnings=(*response.warnings, warning))
 
 
 async def generate_csr(ctx: HandlerContext, view: StorageView) -> Response:
@@ -205,7 +216,7 @@ async def _root_urls(view: StorageView, warnings: list[str]) -> Urls:
     """Return the mount's URLs for a new root, or none if a template needs what is not known yet."""
     settings = await records.load_settings(view)
     try:
-        return expand_urls(settings, settings.urls, "")
+        return await expand_urls(view, settings.urls, "")
     except InvalidArgument:
         warnings.append("the root certificate has no CRL or OCSP URLs, because their templates cannot be expanded yet")
         return Urls()

@@ -1,4 +1,4 @@
-"""The config/urls, config/crl and config/cluster endpoints."""
+"""The config/urls and config/crl endpoints."""
 
 from __future__ import annotations
 
@@ -17,12 +17,11 @@ from holdfast.core.plugin import (
     Integer,
     Response,
     StorageView,
-    Text,
     Texts,
 )
 from holdfast.core.plugin.times import go_duration
-from holdfast.engines.pki import records
-from holdfast.engines.pki.issuance import URLS
+from holdfast.engines.pki import freshness, records
+from holdfast.engines.pki.issuance import URLS, check_templates
 from holdfast.engines.pki.records import CrlSettings, Settings
 from holdfast.proto.errors import InvalidArgument
 
@@ -53,10 +52,10 @@ CRL: Mapping[str, Field] = {
         "Accepted for compatibility: delta CRLs are always current.", null_value=""
     ),
     "max_crl_entries": Integer("Accepted for compatibility: CRLs are always complete.", minimum=-1, maximum=2**31),
-}
-CLUSTER: Mapping[str, Field] = {
-    "path": Text("The mount's URL, such as https://vault.example.com/v1/pki.", default=None),
-    "aia_path": Text("The mount's URL without TLS, for clients that fetch issuers and CRLs.", default=None),
+    "max_staleness": Duration(
+        "How far a performance secondary may be behind its primary and still serve CRLs and good OCSP responses."
+        " 0 means no limit."
+    ),
 }
 _CRL_ATTRIBUTES = {
     "expiry": "expiry_s",
@@ -69,7 +68,9 @@ _CRL_ATTRIBUTES = {
     "delta_rebuild_interval": "delta_s",
     "max_crl_entries": "max_entries",
 }
-_NO_UNIFIED_CRL = dict.fromkeys(("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), False)
+_ENTERPRISE_SWITCHES = dict.fromkeys(
+    ("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), False
+)
 
 
 async def read_urls(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
@@ -86,7 +87,9 @@ async def write_urls(ctx: HandlerContext, view: StorageView) -> Response:
     for name in URLS:
         if any("://" not in url and "{{" not in url for url in changes.get(name, ())):
             raise InvalidArgument(f"{name} must be URLs such as http://ca.example.com/crl", field=name)
-    _store(view, settings, urls=msgspec.structs.replace(settings.urls, **changes))
+    urls = msgspec.structs.replace(settings.urls, **changes)
+    check_templates(urls, "enable_templating")
+    _store(view, settings, urls=urls)
     return await read_urls(ctx, view)
 
 
@@ -100,7 +103,8 @@ async def read_crl(ctx: HandlerContext, view: StorageView) -> Response:  # noqa:
             for name, value in values.items()
         }
         | dict(config.spellings)
-        | _NO_UNIFIED_CRL
+        | {"max_staleness": config.max_staleness_s}
+        | _ENTERPRISE_SWITCHES
     )
 
 
@@ -120,6 +124,10 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     if spellings.get("expiry") == "":
         changes["expiry_s"] = CrlSettings().expiry_s
         del spellings["expiry"]
+    if ctx.data["max_staleness"] is not None:
+        changes["max_staleness_s"] = ctx.data["max_staleness"]
+    if ctx.data["max_staleness"]:
+        await _begin_heartbeats(ctx, view)
     changed: CrlSettings = msgspec.structs.replace(
         settings.crl, **changes, spellings=tuple(spellings.items()), since=int(ctx.now.timestamp())
     )
@@ -137,17 +145,13 @@ async def write_crl(ctx: HandlerContext, view: StorageView) -> Response:
     return await read_crl(ctx, view)
 
 
-async def read_cluster(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
-    """Return the mount's URLs."""
-    settings = await records.load_settings(view)
-    return Response(data={"path": settings.path, "aia_path": settings.aia_path})
-
-
-async def write_cluster(ctx: HandlerContext, view: StorageView) -> Response:
-    """Update the mount's URLs."""
-    settings = await records.load_settings(view)
-    _store(view, settings, **{name: ctx.data[name] for name in CLUSTER if ctx.data[name] is not None})
-    return await read_cluster(ctx, view)
+async def _begin_heartbeats(ctx: HandlerContext, view: StorageView) -> None:
+    (await view.feature_level()).require(FeatureLevel.V0_7, "max_staleness")
+    if ctx.data["max_staleness"] < freshness.STALENESS_S_MIN:
+        raise InvalidArgument(
+            f"max_staleness must be 0 or at least {freshness.STALENESS_S_MIN} seconds", field="max_staleness"
+        )
+    freshness.save_heartbeat(view, int(ctx.now.timestamp()))
 
 
 def _store(view: StorageView, settings: Settings, **changes: Any) -> None:

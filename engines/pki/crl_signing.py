@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import effects, encoding, records
 from holdfast.engines.pki.records import CrlSettings, Issuer
@@ -150,7 +151,7 @@ def _merge_crls(texts: Sequence[str], issuer_der: bytes) -> tuple[tuple[CrlEntry
 
     As in Vault, entry extensions are dropped. Raise InvalidArgument unless the issuer's key signed every CRL.
     """
-    public_key: Any = x509.load_der_x509_certificate(issuer_der).public_key()
+    public_key: Any = parse_certificate(issuer_der).public_key()
     times: dict[int, set[int]] = {}
     for _, block in (found for text in texts for found in encoding.blocks(text, "crls")):
         try:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -34,8 +36,19 @@ from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EDITS_ONLY, NO_FORM, Capture, Presentation, Reference
 from holdfast.engines.pki import ca_generation as authorities
+from holdfast.engines.pki import (
+    cluster_urls,
+    crl_signing,
+    crls,
+    encoding,
+    issuers,
+    ocsp,
+    reconciliation,
+    records,
+    role,
+    snapshot_import,
+)
 from holdfast.engines.pki import config_endpoints as settings
-from holdfast.engines.pki import crl_signing, encoding, issuers, ocsp, records, role, snapshot_import
 from holdfast.engines.pki import fetch as reading
 from holdfast.engines.pki import issue_sign as issuing
 from holdfast.engines.pki import revocation as revoking
@@ -142,6 +155,7 @@ class PkiEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (
+            *_UNIFIED,
             *_PUBLIC,
             *_CERTIFICATES,
             *managed_paths(self._hsm),
@@ -168,8 +182,10 @@ class PkiEngine:
         """The roles, and the managed certificates for their HSM keys."""
         return Inventory(StoredObjects("roles/", role.Role), MANAGED_CERTIFICATES)
 
-    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report stored roles with a pattern or template that can never match."""
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
+        """Report revocations whose CA is unknown, and roles with a pattern or template that can never match."""
+        async for finding in reconciliation.diagnose(view, ctx.now):
+            yield finding
         async for name, stored in stored_records(view, "roles", role.Role):
             for finding in risk_findings(f"roles/{name}", unmatchable(check_patterns, stored)):
                 yield finding
@@ -181,11 +197,12 @@ class PkiEngine:
         return (FOLDER,) if pattern.startswith("managed/") else ()
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Run one step of background work: ACME validation, renewal, tidying or HSM key cleanup."""
+        """Run one step of background work: ACME validation, renewal, reconciliation, tidying or HSM key cleanup."""
         steps: dict[str, PeriodicStep] = {
             "acme": challenges.run_acme_step,
             "managed/certificates": partial(renewal.run_renewal_step, self._hsm, self._planned),
             "managed": upkeep.run_upkeep_step,
+            "crl": reconciliation.run_step,
             "tidy": tidying.run_tidy_step,
             LEFTOVER: partial(destroy_leftover, self._hsm),
         }
@@ -330,6 +347,13 @@ _PUBLIC = (
     ),
 )
 
+_UNIFIED = tuple(
+    replace(path, pattern=pattern, help=f"The same as {path.pattern}, which covers all clusters.")
+    for path in _PUBLIC
+    if (pattern := re.sub("delta-crl|crl|ocsp", r"unified-\g<0>", path.pattern)) != path.pattern
+)
+"""Vault Enterprise's paths for the revocations of all clusters. They must precede cert/{serial}."""
+
 _ISSUE = OperationSpec(
     issuing.issue,
     "Generate a private key and issue a certificate for it.",
@@ -404,7 +428,11 @@ _SET_SIGNED = _update(issuers.import_bundle, "Import the signed certificate of a
 
 _AUTHORITIES = (
     _path("root/generate/{kind}", "Generates root CAs.", update=_ROOT),
-    _path("root/rotate/{kind}", "Generates an additional root CA, for rotation.", update=_ROOT),
+    _path(
+        "root/rotate/{kind}",
+        "Generates an additional root CA, for rotation.",
+        update=replace(_ROOT, handler=authorities.rotate_root),
+    ),
     _path("issuers/generate/root/{kind}", "Generates root CAs.", update=_ROOT),
     _path(
         "root",
@@ -446,7 +474,9 @@ _AUTHORITIES = (
     _path(
         "issuer/{issuer}/revoke",
         "Revokes an issuer.",
-        update=_update(revoking.revoke_issuer, "Revoke the issuer, so that it issues no more certificates."),
+        update=_update(
+            revoking.revoke_issuer, "Revoke the issuer, so that it issues no more certificates.", revoking.REASON
+        ),
     ),
     _path(
         "issuer/{issuer}",
@@ -542,25 +572,23 @@ _SETTINGS = (
     _path(
         "config/cluster",
         "The mount's URLs, for ACME and URL templates.",
-        read=OperationSpec(
-            settings.read_cluster, "Read the mount's external base URLs, which ACME and URL templates use."
-        ),
+        read=OperationSpec(cluster_urls.read, "Read the mount's external base URLs, which ACME and URL templates use."),
         update=_update(
-            settings.write_cluster,
+            cluster_urls.write,
             "Update the mount's external base URLs, which ACME and URL templates use.",
-            settings.CLUSTER,
+            cluster_urls.FIELDS,
         ),
         null_clears=True,
     ),
     _path(
         "crl/rotate",
-        "For compatibility with Vault: CRLs are always current.",
-        read=OperationSpec(revoking.rotate, "Do nothing, because CRLs need no rotation."),
+        "Renews the CRLs.",
+        read=OperationSpec(crls.rotate, "Give every CRL its whole lifetime, from now.", writes=True),
     ),
     _path(
         "crl/rotate-delta",
         "For compatibility with Vault: delta CRLs are always current.",
-        read=OperationSpec(revoking.rotate, "Do nothing, because CRLs need no rotation."),
+        read=OperationSpec(crls.rotate_delta, "Do nothing, because delta CRLs need no rotation."),
     ),
     _path(
         "tidy",

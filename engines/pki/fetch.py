@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncGenerator
 from datetime import UTC, datetime
 from typing import Any
@@ -12,11 +13,11 @@ from cryptography.x509.oid import NameOID
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
 from holdfast.core.plugin.contract import Handler
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.names import paced, scan, scan_sorted, select_page
 from holdfast.core.plugin.times import rfc3339
+from holdfast.engines.pki import crls, issuers, ledger, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import issuers, records
-from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki.issuance import authority_key_id
 from holdfast.engines.pki.records import Certificate, Issuer
 from holdfast.proto.errors import InvalidArgument, NotFound
@@ -29,6 +30,8 @@ DER, PEM, CRL_DER, CRL_PEM = (
 )
 
 _CRL = "X509 CRL"
+_PEM_CHUNK_BYTES = 48 * 2048
+"""How much of a CRL is encoded without yielding: a whole number of lines."""
 
 
 async def issuer_json(ctx: HandlerContext, view: StorageView) -> Response:
@@ -57,12 +60,12 @@ async def crl_der(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def crl_pem(ctx: HandlerContext, view: StorageView) -> Response:
-    return _raw(CRL_PEM, f"{forms.pem(await _load_crl(ctx, view), _CRL)}\n".encode())
+    return _raw(CRL_PEM, f"{await _load_pem_crl(ctx, view)}\n".encode())
 
 
 async def crl_json(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an issuer's PEM CRL in a JSON response."""
-    return Response(data={"crl": f"{forms.pem(await _load_crl(ctx, view), _CRL)}\n"})
+    return Response(data={"crl": f"{await _load_pem_crl(ctx, view)}\n"})
 
 
 async def delta_der(ctx: HandlerContext, view: StorageView) -> Response:
@@ -74,11 +77,11 @@ async def delta_json_or_der(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an issuer's delta CRL in JSON as Vault does, or else in DER as the first releases did."""
     if not ctx.like_vault:
         return await delta_der(ctx, view)
-    return Response(data={"crl": f"{forms.pem(await _load_crl(ctx, view, delta=True), _CRL)}\n"})
+    return Response(data={"crl": f"{await _load_pem_crl(ctx, view, delta=True)}\n"})
 
 
 async def delta_pem(ctx: HandlerContext, view: StorageView) -> Response:
-    return _raw(CRL_PEM, f"{forms.pem(await _load_crl(ctx, view, delta=True), _CRL)}\n".encode())
+    return _raw(CRL_PEM, f"{await _load_pem_crl(ctx, view, delta=True)}\n".encode())
 
 
 async def ca_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
@@ -95,12 +98,12 @@ async def chain_as_certificate(ctx: HandlerContext, view: StorageView) -> Respon
 
 async def crl_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the default issuer's CRL in the response format of cert/<serial>."""
-    return Response(data=_certificate_response(forms.pem(await _load_crl(ctx, view), _CRL), 0))
+    return Response(data=_certificate_response(await _load_pem_crl(ctx, view), 0))
 
 
 async def delta_as_certificate(ctx: HandlerContext, view: StorageView) -> Response:
     """Return the default issuer's delta CRL in the response format of cert/<serial>."""
-    return Response(data=_certificate_response(forms.pem(await _load_crl(ctx, view, delta=True), _CRL), 0))
+    return Response(data=_certificate_response(await _load_pem_crl(ctx, view, delta=True), 0))
 
 
 def empty_without_issuer(handler: Handler) -> Handler:
@@ -120,8 +123,9 @@ def empty_without_issuer(handler: Handler) -> Handler:
 async def certificate(ctx: HandlerContext, view: StorageView) -> Response:
     """Return a certificate by serial number."""
     record = await _load_certificate(ctx, view)
-    parsed = x509.load_der_x509_certificate(record.certificate)
+    parsed = parse_certificate(record.certificate)
     extra = {"authority_key_id": authority_key_id(parsed), "issuer_id": record.issuer_id}
+    extra |= ledger.reason_to_response(record.reason)
     return Response(data=_certificate_response(f"{forms.pem(record.certificate)}\n", record.revoked) | extra)
 
 
@@ -161,7 +165,7 @@ async def detailed_certificates(ctx: HandlerContext, view: StorageView) -> Respo
 
 
 def _summarize(record: Certificate) -> dict[str, Any]:
-    parsed = x509.load_der_x509_certificate(record.certificate)
+    parsed = parse_certificate(record.certificate)
     common_names = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     extensions = [extension.value for extension in parsed.extensions]
     alternatives = [value for value in extensions if isinstance(value, x509.SubjectAlternativeName)]
@@ -192,9 +196,20 @@ async def _issuer(ctx: HandlerContext, view: StorageView) -> Issuer:
 async def _load_crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) -> bytes:
     await issuers.issuer_from_path(ctx, view)
     try:
-        return await revoking.crl(ctx, view, delta=delta)
+        return await crls.load(ctx, view, delta=delta)
     except InvalidArgument as error:
         raise NotFound(error.message) from None
+
+
+async def _load_pem_crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) -> str:
+    der = await _load_crl(ctx, view, delta=delta)
+    chunks = []
+    for start in range(0, len(der), _PEM_CHUNK_BYTES):
+        if start:
+            await asyncio.sleep(0)
+        text = forms.to_base64(der[start : start + _PEM_CHUNK_BYTES])
+        chunks.append("\n".join(text[at : at + 64] for at in range(0, len(text), 64)))
+    return "\n".join((f"-----BEGIN {_CRL}-----", *chunks, f"-----END {_CRL}-----"))
 
 
 def _bundle(issuer: Issuer) -> str:
@@ -206,7 +221,7 @@ def _raw(content_type: str, body: bytes) -> Response:
 
 
 def _issuer_response(text: str, issuer: Issuer) -> dict[str, Any]:
-    key_id = authority_key_id(x509.load_der_x509_certificate(issuer.certificate))
+    key_id = authority_key_id(parse_certificate(issuer.certificate))
     return _certificate_response(text, issuer.revoked) | {"authority_key_id": key_id}
 
 

@@ -12,16 +12,25 @@ from cryptography import x509
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
 from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.fields import NotNull
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
+from holdfast.engines.pki import (
+    cluster_urls,
+    hierarchy,
+    keys,
+    name_constraints,
+    records,
+)
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys, name_constraints, records
 from holdfast.engines.pki.ca_certificates import parse_ca
-from holdfast.engines.pki.records import Certificate, Issuer, Settings, Urls
+from holdfast.engines.pki.records import Certificate, Issuer, Urls
 from holdfast.engines.pki.role import Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages
 from holdfast.proto.errors import InvalidArgument
 
 URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
+
+_VARIABLES = ("{{issuer_id}}", "{{cluster_path}}", "{{cluster_aia_path}}")
 
 _BACKDATE_S = 30
 """What Vault applies if a role's not_before_duration is 0."""
@@ -70,13 +79,14 @@ async def sign_and_store(
     flags = [role.server_flag, role.client_flag, role.code_signing_flag, role.email_protection_flag]
     by_flag = ("serverauth", "clientauth", "codesigning", "emailprotection")
     chosen = [name for name, on in zip(by_flag, flags, strict=True) if on]
+    chosen += [name for name in role.ext_key_usage if not (ctx.vault_mode and _is_ignored_by_vault(name))]
     plan = msgspec.structs.replace(
         plan,
         serial=records.new_serial(ctx),
         not_before=int(ctx.now.timestamp()) - (role.not_before_duration or (_BACKDATE_S if ctx.vault_mode else 0)),
         not_after=not_after,
         key_usage=usages(role.key_usage),
-        purposes=tuple(dict.fromkeys((*purposes((*chosen, *role.ext_key_usage)), *role.ext_key_usage_oids))),
+        purposes=tuple(dict.fromkeys((*purposes(chosen), *role.ext_key_usage_oids))),
         policies=role.policy_identifiers,
         constraints=role.basic_constraints_valid_for_non_ca,
         urls=await urls_of(view, issuer_id, issuer),
@@ -106,6 +116,11 @@ async def sign_and_store(
         )
     body = format_certificate(ctx.data, certificate, issuer, private)
     return Response(data=body, warnings=tuple(warnings), lease=lease)
+
+
+def _is_ignored_by_vault(usage: str) -> bool:
+    """Return whether an extended key usage has a prefix or an underscore, which Vault does not recognize."""
+    return "_" in usage or "keyusage" in usage.lower()
 
 
 def effective_signature_bits(ctx: HandlerContext, bits: int, key_type: str) -> int:
@@ -176,18 +191,27 @@ def read_time(text: str) -> int:
 async def urls_of(view: StorageView, issuer_id: str, issuer: Issuer) -> Urls:
     """Return the AIA, CRL and OCSP URLs for an issuer's certificates, with templates expanded."""
     settings = await records.load_settings(view)
-    return expand_urls(settings, settings.urls if issuer.urls is None else issuer.urls, issuer_id)
+    return await expand_urls(view, hierarchy.select_urls(issuer, settings.urls), issuer_id)
 
 
-def expand_urls(settings: Settings, urls: Urls, issuer_id: str) -> Urls:
+def check_templates(urls: Urls, switch: str) -> None:
+    """Raise InvalidArgument if a template would reach certificates. switch: the parameter that enables templates."""
+    variables = dict.fromkeys(_VARIABLES if urls.templating else (), "")
+    for name in URLS:
+        if any("{{" in _expand_template(url, variables) for url in getattr(urls, name)):
+            raise InvalidArgument(
+                f"{name} has a template that would not be expanded: set {switch}=true, and use only"
+                f" {', '.join(_VARIABLES)}",
+                field=name,
+            )
+
+
+async def expand_urls(view: StorageView, urls: Urls, issuer_id: str) -> Urls:
     """Expand the templates in URLs. Raise InvalidArgument if a template's value is empty."""
     if not urls.templating:
         return urls
-    variables = {
-        "{{issuer_id}}": issuer_id,
-        "{{cluster_path}}": settings.path,
-        "{{cluster_aia_path}}": settings.aia_path,
-    }
+    own = await cluster_urls.load(view)
+    variables = dict(zip(_VARIABLES, (issuer_id, own.path, own.aia_path), strict=True))
     if not issuer_id and any("{{issuer_id}}" in url for url in _all_urls(urls)):
         raise InvalidArgument("the URL templates use the id of an issuer that does not exist yet")
     for variable, parameter in (("{{cluster_path}}", "path"), ("{{cluster_aia_path}}", "aia_path")):
@@ -215,8 +239,10 @@ def format_certificate(
     data: Mapping[str, Any], certificate: bytes, issuer: Issuer, private: bytes | keys.PrivateKey | None
 ) -> dict[str, Any]:
     """Return the response fields for a certificate that `issuer` signed, its chain and its private key."""
-    parsed = x509.load_der_x509_certificate(certificate)
-    chain = [der for der in issuer.chain if not (data.get("remove_roots_from_chain") and is_root(der))]
+    parsed = parse_certificate(certificate)
+    chain = [
+        der for der in issuer.chain if not (data.get("remove_roots_from_chain") and hierarchy.describe(der).is_root)
+    ]
     form = data.get("format") or "pem"
     encode = forms.pem if form != "der" else forms.to_base64
     parts = [encode(certificate), *map(encode, chain)]
@@ -243,12 +269,6 @@ def format_private_key(data: Mapping[str, Any], private: bytes | keys.PrivateKey
     key = keys.export_private_key(loaded, pem=pem, pkcs8=data.get("private_key_format") == "pkcs8")
     kind, _ = keys.type_and_bits(loaded.public_key())
     return {"private_key": key.decode() if pem else forms.to_base64(key), "private_key_type": kind}
-
-
-def is_root(certificate: bytes) -> bool:
-    """Return whether a certificate's issuer name equals its subject."""
-    parsed = x509.load_der_x509_certificate(certificate)
-    return parsed.issuer == parsed.subject
 
 
 def authority_key_id(certificate: x509.Certificate) -> str:

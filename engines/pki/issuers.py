@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any
 
 import msgspec
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import (
     Boolean,
@@ -24,12 +23,20 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
-from holdfast.core.plugin.periodic import Attempt
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.engines.pki import effects, keys, records
+from holdfast.engines.pki import (
+    effects,
+    hierarchy,
+    keys,
+    ledger,
+    reconciliation,
+    records,
+)
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki.issuance import URLS
+from holdfast.engines.pki.issuance import URLS, check_templates
 from holdfast.engines.pki.records import ALWAYS_ERR, ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
 from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound
@@ -111,10 +118,33 @@ async def add_key(ctx: HandlerContext, view: StorageView, private: bytes, name: 
     records.save(view, f"keys/{key_id}", Key(private=private, type=kind))
     entry = IndexEntry(name=name, fingerprint=fingerprint)
     _update_index(view, index, keys={**index.keys, key_id: entry}, key=index.key or key_id)
+    for issuer_id, issuer in (await reconciliation.reconcile(view, ctx.now)).items():
+        if issuer.key_id == key_id and not index.issuer:
+            _update_index(view, await records.load_index(view), issuer=issuer_id)
+            break
     return key_id
 
 
-async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, key_id: str, name: str = "") -> str:
+async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, name: str) -> str:
+    """Store a new issuer and return its id."""
+    issuer_id = await _store(ctx, view, certificate, name)
+    await _adopt(ctx, view, [issuer_id])
+    return issuer_id
+
+
+async def _adopt(ctx: HandlerContext, view: StorageView, new_ids: Sequence[str]) -> tuple[str, ...]:
+    """Link new issuers to their keys and parents, and update the default issuer. Return warnings."""
+    by_id = await reconciliation.reconcile(view, ctx.now)
+    index = await records.load_index(view)
+    signers = [issuer_id for issuer_id in new_ids if by_id[issuer_id].key_id]
+    if signers and (not index.issuer or (index.follows and len(signers) == 1)):
+        _update_index(view, index, issuer=signers[0])
+    elif signers and index.follows:
+        return ("the default issuer is unchanged, because several new issuers have keys: choose one at config/issuers",)
+    return ()
+
+
+async def _store(ctx: HandlerContext, view: StorageView, certificate: bytes, name: str) -> str:
     """Store an issuer and return its id. If the mount already has the certificate, return the existing id."""
     index = await records.load_index(view)
     fingerprint = hashlib.sha256(certificate).digest()
@@ -123,18 +153,11 @@ async def add(ctx: HandlerContext, view: StorageView, certificate: bytes, key_id
             return issuer_id
     check_name(name, index.issuers, "issuer_name")
     issuer_id = records.new_id(ctx)
-    parsed = x509.load_der_x509_certificate(certificate)
-    entry = IndexEntry(
-        name=name, key_id=key_id, serial=forms.format_serial(parsed.serial_number), fingerprint=fingerprint
-    )
-    default = issuer_id if key_id and (index.follows or not index.issuer) else index.issuer
-    records.save(
-        view,
-        f"issuers/{issuer_id}",
-        Issuer(certificate=certificate, authority=records.ca_identifier(parsed), key_id=key_id),
-    )
-    _update_index(view, index, issuers={**index.issuers, issuer_id: entry}, issuer=default)
-    await _rebuild_chains(view, await records.load_index(view))
+    serial = forms.format_serial(parse_certificate(certificate).serial_number)
+    entry = IndexEntry(name=name, serial=serial, fingerprint=fingerprint)
+    issuer = Issuer(certificate=certificate, authority=hierarchy.describe(certificate).authority)
+    records.save(view, f"issuers/{issuer_id}", issuer)
+    _update_index(view, index, issuers={**index.issuers, issuer_id: entry})
     return issuer_id
 
 
@@ -152,23 +175,23 @@ async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
     for label, block in pem_blocks:
         if label != "CERTIFICATE":
             continue
-        certificate = forms.read_certificate(block, field)
-        check_is_ca(certificate, field)
-        fingerprint = keys.fingerprint(keys.public_der(certificate.public_key()))
-        index = await records.load_index(view)
-        key_id = next((id_ for id_, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
-        issuer_ids.append(await add(ctx, view, certificate.public_bytes(Encoding.DER), key_id))
+        certificate = forms.read_certificate_der(block, field)
+        check_is_ca(parse_certificate(certificate), field)
+        issuer_ids.append(await _store(ctx, view, certificate, ""))
     if not issuer_ids and not key_ids:
         raise InvalidArgument(f"{field} contains neither a certificate nor a private key", field=field)
+    new_ids = [id_ for id_ in dict.fromkeys(issuer_ids) if id_ not in before.issuers]
+    warnings = await _adopt(ctx, view, new_ids)
     after = await records.load_index(view)
     return Response(
         data={
-            "imported_issuers": [id_ for id_ in dict.fromkeys(issuer_ids) if id_ not in before.issuers] or None,
+            "imported_issuers": new_ids or None,
             "existing_issuers": [id_ for id_ in dict.fromkeys(issuer_ids) if id_ in before.issuers] or None,
             "imported_keys": [id_ for id_ in dict.fromkeys(key_ids) if id_ not in before.keys] or None,
             "existing_keys": [id_ for id_ in dict.fromkeys(key_ids) if id_ in before.keys] or None,
             "mapping": {id_: after.issuers[id_].key_id for id_ in issuer_ids},
-        }
+        },
+        warnings=warnings,
     )
 
 
@@ -245,6 +268,8 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         )
         if changes["manual"] and changes["manual"][0] != issuer_id:
             raise InvalidArgument("manual_chain must begin with the issuer itself", field="manual_chain")
+        if issuer.manual:
+            changes["chain"] = ()  # it must not pass for an imported chain
     url_changes = {name: data[name] for name in URLS if data[name] is not None}
     if url_changes or data["enable_aia_url_templating"] is not None:
         urls = issuer.urls or Urls()
@@ -252,11 +277,12 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         urls = msgspec.structs.replace(
             urls, **url_changes, templating=urls.templating if templating is None else templating
         )
+        check_templates(urls, "enable_aia_url_templating")
         changes["urls"] = None if urls == Urls() else urls
         emptied = {*issuer.cleared_urls, *_names_of_urls(issuer.urls)} - _names_of_urls(urls)
         changes["cleared_urls"] = tuple(sorted(emptied)) if _names_of_urls(urls) else ()
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, **changes))
-    await _rebuild_chains(view, await records.load_index(view))
+    await reconciliation.reconcile(view, ctx.now)
     return Response(data=await _issuer_to_response(ctx, view, issuer_id, await _load(view, issuer_id)))
 
 
@@ -264,7 +290,7 @@ async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -
     """Return the canonical name of a signature algorithm. Raise InvalidArgument unless the issuer's key supports it."""
     if not requested:
         return ""
-    key_type, _ = keys.type_and_bits(x509.load_der_x509_certificate(issuer.certificate).public_key())
+    key_type, _ = keys.type_and_bits(parse_certificate(issuer.certificate).public_key())
     supported = {name.lower(): name for name, (kind, _, _) in SIGNATURE_ALGORITHMS.items() if kind == key_type}
     if requested.lower() not in supported:
         raise InvalidArgument(
@@ -282,32 +308,37 @@ async def remove(ctx: HandlerContext, view: StorageView) -> Response:
     if not issuer_id:
         return Response()
     await effects.authorize_issuer(ctx, effects.DELETE_ISSUER, index, issuer_id)
-    await _delete(view, index, [issuer_id])
+    await _delete(view, index, [issuer_id], ctx.now)
     warning = "the default issuer was deleted: choose another one at config/issuers"
     return Response(warnings=(warning,) if index.issuer == issuer_id and len(index.issuers) > 1 else ())
 
 
-async def remove_expired(view: StorageView, before: int, attempt: Attempt) -> Sequence[str]:
+async def remove_expired(view: StorageView, before: int, context: PeriodicContext) -> Sequence[str]:
     """Delete the issuers that expired before a Unix time, except the default, and return their ids. Keys remain."""
 
     async def has_expired(issuer_id: str) -> bool:
-        certificate = x509.load_der_x509_certificate((await _load(view, issuer_id)).certificate)
+        certificate = parse_certificate((await _load(view, issuer_id)).certificate)
         return certificate.not_valid_after_utc.timestamp() < before
 
     index = await records.load_index(view)
     others = [issuer_id for issuer_id in index.issuers if issuer_id != index.issuer]
-    expired = [issuer_id for issuer_id in others if await attempt(f"issuer/{issuer_id}", has_expired, issuer_id)]
+    expired = [
+        issuer_id for issuer_id in others if await context.attempt(f"issuer/{issuer_id}", has_expired, issuer_id)
+    ]
     if expired:
-        await _delete(view, index, expired)
+        await _delete(view, index, expired, context.now)
     return expired
 
 
-async def _delete(view: StorageView, index: Index, issuer_ids: Sequence[str]) -> None:
+async def _delete(view: StorageView, index: Index, issuer_ids: Sequence[str], now: datetime) -> None:
+    fingerprints = {index.issuers[issuer_id].fingerprint for issuer_id in issuer_ids}  # the records may be damaged
     for issuer_id in issuer_ids:
         view.delete(f"issuers/{issuer_id}")
     remaining = {other_id: entry for other_id, entry in index.issuers.items() if other_id not in issuer_ids}
     _update_index(view, index, issuers=remaining, issuer="" if index.issuer in issuer_ids else index.issuer)
-    await _rebuild_chains(view, await records.load_index(view))
+    in_chains = {der for issuer in (await records.load_issuers(view)).values() for der in issuer.chain}
+    deleted = {der for der in in_chains if hashlib.sha256(der).digest() in fingerprints}
+    await reconciliation.reconcile(view, now, deleted)
 
 
 async def remove_all(ctx: HandlerContext, view: StorageView) -> Response:
@@ -359,7 +390,7 @@ async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:
     if not key_id:
         return Response()
     await effects.authorize_key(ctx, effects.DELETE_KEY, index, key_id)
-    if any(entry.key_id == key_id for entry in index.issuers.values()):
+    if any(issuer.key_id == key_id for _, issuer in hierarchy.derive(await records.load_issuers(view), index.keys)):
         raise FailedPrecondition("an issuer signs with this key: delete the issuer first")
     view.delete(f"keys/{key_id}")
     remaining = {other_id: entry for other_id, entry in index.keys.items() if other_id != key_id}
@@ -420,6 +451,7 @@ async def _issuer_to_response(ctx: HandlerContext, view: StorageView, issuer_id:
         "usage": ",".join(usage for usage in issuer.usage if not (issuer.revoked and usage == "issuing-certificates")),
         "revoked": bool(issuer.revoked),
         **(revocation if issuer.revoked else {}),
+        **ledger.reason_to_response(issuer.revocation_reason),
         **{name: list(getattr(urls, name)) for name in URLS},
         **dict.fromkeys(unset),
         "enable_aia_url_templating": urls.templating,
@@ -431,49 +463,11 @@ def _names_of_urls(urls: Urls | None) -> set[str]:
     return {name for name in URLS if urls and getattr(urls, name)}
 
 
-async def _rebuild_chains(view: StorageView, there: Index) -> None:
-    """Rebuild the CA chain of every issuer after an issuer was added, changed or deleted."""
-    by_id = {issuer_id: await _load(view, issuer_id) for issuer_id in there.issuers}
-    parsed = {issuer_id: x509.load_der_x509_certificate(issuer.certificate) for issuer_id, issuer in by_id.items()}
-    for issuer_id, issuer in by_id.items():
-        manual = tuple(other for other in issuer.manual if other in by_id)
-        chain = tuple(by_id[other].certificate for other in manual or _chain(issuer_id, parsed))
-        if chain != issuer.chain:
-            records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, chain=chain))
-
-
 async def _load(view: StorageView, issuer_id: str) -> Issuer:
     issuer = await records.find(view, f"issuers/{issuer_id}", Issuer)
     if issuer is None:
         raise MissingRecord("the index of issuers points to a missing issuer")
     return issuer
-
-
-def _chain(first: str, parsed: Mapping[str, x509.Certificate]) -> Sequence[str]:
-    """Return the ids of an issuer and its parent CAs in this mount, in order towards the root."""
-    chain = [first]
-    while (certificate := parsed[chain[-1]]).issuer != certificate.subject:
-        parent_id = next(
-            (
-                issuer_id
-                for issuer_id, other in parsed.items()
-                if issuer_id not in chain and is_issued_by(certificate, other)
-            ),
-            None,
-        )
-        if parent_id is None:
-            break
-        chain.append(parent_id)
-    return chain
-
-
-def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
-    """Return whether `issuer` signed the certificate."""
-    try:
-        certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature):
-        return False
-    return True
 
 
 def check_is_ca(certificate: x509.Certificate, field: str) -> None:

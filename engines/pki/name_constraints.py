@@ -11,6 +11,7 @@ from cryptography import x509
 from holdfast.core.plugin import Field, Texts
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of, is_allowed
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.engines.pki import hierarchy
 from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.name_validation import to_idna
 from holdfast.proto.errors import InvalidArgument
@@ -90,17 +91,14 @@ def _subtrees(data: Mapping[str, Any], prefix: str) -> Iterator[x509.GeneralName
 def check(certificate: bytes, chain: Sequence[bytes]) -> None:
     """Raise InvalidArgument if a CA in the chain forbids one of the certificate's subject alternative names.
 
-    The arguments are DER, and the chain starts with the issuer. A manual chain may continue with cross-signed
-    alternatives; a verifier needs only one valid path, so only the first path is checked.
+    The arguments are DER, and the chain starts with the issuer. It may include cross-signed
+    alternatives; a verifier needs only one valid path, so only the direct one is checked.
     """
     if not any(parse_ca(der).has_name_constraints for der in chain):
         return
-    leaf = child = parse_certificate(certificate)
-    for der in chain:
-        ca = parse_certificate(der)
-        if ca.subject != child.issuer:
-            return
-        constraints = extension_of(ca, x509.NameConstraints)
+    leaf = parse_certificate(certificate)
+    for der in hierarchy.direct_path(chain):
+        constraints = extension_of(parse_certificate(der), x509.NameConstraints)
         if constraints and not all(
             is_allowed(name, constraints) for name in extension_of(leaf, x509.SubjectAlternativeName) or ()
         ):
@@ -109,6 +107,3 @@ def check(certificate: bytes, chain: Sequence[bytes]) -> None:
                 " certificate: request other names or use another issuer",
                 field="common_name",
             )
-        if ca.subject == ca.issuer:
-            return
-        child = ca

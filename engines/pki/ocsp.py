@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import base64
-from collections.abc import Mapping
+import functools
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 
 from cryptography import x509
@@ -12,14 +13,21 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
+from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys, records
+from holdfast.engines.pki import freshness, keys, ledger, records
 from holdfast.engines.pki import x509_builder as certificates
-from holdfast.engines.pki.records import Certificate, Issuer
+from holdfast.engines.pki.records import Issuer
 
 REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
 
 CONTENT_TYPE = "application/ocsp-response"
+
+_HTTP_STATUSES = {
+    ocsp.OCSPResponseStatus.MALFORMED_REQUEST: 400,
+    ocsp.OCSPResponseStatus.UNAUTHORIZED: 401,
+    ocsp.OCSPResponseStatus.TRY_LATER: 503,
+}
 
 
 async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
@@ -36,11 +44,11 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     issuer = None if settings.ocsp_disabled else await _find_issuer(view, request, issuer_hashes)
     if issuer is None:
         return _error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-    record = (
-        await records.find(view, f"certs/{forms.serial_key(serial)}", Certificate) if 0 < serial < 1 << 160 else None
-    )
-    revoked = record.revoked if record is not None and record.authority == issuer.authority else 0
+    record = await ledger.find(view, issuer.authority, serial)
     now = int(ctx.now.timestamp())
+    revoked = min(record.revoked, now) if record else 0  # some clients ignore a revocation until its date
+    if not revoked and await freshness.is_stale(view, settings, now):
+        return _error_response(ocsp.OCSPResponseStatus.TRY_LATER)
     private = await records.load_private_key(view, issuer)
     body = await ctx.compute(
         _sign_response,
@@ -49,6 +57,7 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
         private,
         issuer.revocation_algorithm,
         revoked,
+        record.reason if record else 0,
         now,
         now + settings.ocsp_expiry_s if settings.ocsp_expiry_s else 0,
     )
@@ -57,8 +66,7 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
 
 def _error_response(status: ocsp.OCSPResponseStatus) -> Response:
     body = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
-    code = 400 if status is ocsp.OCSPResponseStatus.MALFORMED_REQUEST else 401
-    return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body, status=code))
+    return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body, status=_HTTP_STATUSES[status]))
 
 
 async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, requested: tuple[bytes, bytes]) -> Issuer | None:
@@ -66,22 +74,25 @@ async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, requested: 
         issuer = await records.find_cached(view, f"issuers/{issuer_id}", Issuer)
         if issuer is None or not issuer.key_id or "ocsp-signing" not in issuer.usage:
             continue
-        ca_cert = x509.load_der_x509_certificate(issuer.certificate)
-        name = hashes.Hash(request.hash_algorithm)
-        name.update(ca_cert.subject.public_bytes())
-        # Build a dummy request so that the library computes the issuer key hash.
-        key_hash = (
-            ocsp.OCSPRequestBuilder().add_certificate(ca_cert, ca_cert, request.hash_algorithm).build().issuer_key_hash
-        )
-        if (name.finalize(), key_hash) == requested:
+        if _hash_issuer(issuer.certificate, type(request.hash_algorithm)) == requested:
             return issuer
     return None
 
 
+@functools.lru_cache(maxsize=2 * records.ISSUERS_MAX)
+def _hash_issuer(certificate: bytes, algorithm: Callable[[], hashes.HashAlgorithm]) -> tuple[bytes, bytes]:
+    """Return the hashes of a CA's name and key. The library computes the latter only as part of a request."""
+    name = hashes.Hash(algorithm())
+    name.update(names_of(certificate).subject)
+    parsed = parse_certificate(certificate)
+    request = ocsp.OCSPRequestBuilder().add_certificate(parsed, parsed, algorithm()).build()
+    return name.finalize(), request.issuer_key_hash
+
+
 def _sign_response(
-    requested: bytes, issuer: bytes, private: bytes, algorithm: str, revoked: int, now: int, not_after: int
+    requested: bytes, issuer: bytes, private: bytes, algorithm: str, revoked: int, reason: int, now: int, not_after: int
 ) -> bytes:
-    request, ca_cert = ocsp.load_der_ocsp_request(requested), x509.load_der_x509_certificate(issuer)
+    request, ca_cert = ocsp.load_der_ocsp_request(requested), parse_certificate(issuer)
     builder = (
         ocsp.OCSPResponseBuilder()
         .add_response_by_hash(
@@ -93,7 +104,7 @@ def _sign_response(
             _time(now),
             _time(not_after) if not_after else None,
             _time(revoked) if revoked else None,
-            None,
+            ledger.REASONS[reason] if reason else None,
         )
         .responder_id(ocsp.OCSPResponderEncoding.HASH, ca_cert)
     )

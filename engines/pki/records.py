@@ -6,24 +6,25 @@ keys/<id>              a private key (`Key`)
 issuers/<id>           a CA certificate and its settings (`Issuer`)
 roles/<name>           a role (`role.Role`)
 certs/<serial>         an issued certificate (`Certificate`)
-revoked/<authority>    a CA's revocation summary (`Revocations`); `ca_identifier` computes <authority>
-taken/<authority>/<n>  page n of a CA's revocation entries (`RevocationPage`)
+revoked/<authority>    a CA's revocation summary (`ledger.Revocations`); see `hierarchy.Facts.authority`
+taken/<authority>/<n>  page n of a CA's revocation entries (`ledger.RevocationPage`)
+same-serial/<serial>   revoked certificates of other CAs than that of certs/<serial> (`ledger.SameSerial`)
+upkeep/                derived times and progress (`freshness.py`, `reconciliation.py`, `ledger.Backdated`)
+cluster-urls           in local storage: a secondary's own config/cluster (`cluster_urls.ClusterUrls`)
 tidy                   the latest tidy operation (`TidyOperation`)
 """
 
 from __future__ import annotations
 
-import hashlib
 from typing import Annotated, Any, TypeVar
 
 import msgspec
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
 from holdfast.core.plugin.records import save as save
@@ -79,6 +80,8 @@ class CrlSettings(msgspec.Struct, frozen=True, kw_only=True):
     max_entries: int = 100_000
     spellings: tuple[tuple[str, str], ...] = ()
     since: int = 0
+    max_staleness_s: int = 0
+    """How far a secondary may be behind its primary and still vouch for certificates, or 0 for no limit."""
 
 
 class _GoDuration(Duration):
@@ -189,7 +192,7 @@ class Issuer(Record, frozen=True, kw_only=True):
     """A CA certificate and its settings.
 
     certificate: the certificate in DER.
-    authority: the CA's identifier, from `ca_identifier`.
+    authority: the CA's identifier, from `hierarchy.describe`.
     chain: the certificate, followed by its parent CAs in this mount or by the manual chain.
     manual: the issuer ids of the manual chain.
     usage: a subset of USAGES.
@@ -211,13 +214,16 @@ class Issuer(Record, frozen=True, kw_only=True):
     cleared_urls: tuple[str, ...] = ()
     revoked: int = 0
     revocation_algorithm: str = ""
+    revocation_reason: int = 0
+    """A key of `ledger.REASONS`."""
 
 
 class Certificate(Record, frozen=True, kw_only=True):
     """An issued certificate.
 
     expires, revoked: Unix times. revoked is 0 if the certificate is not revoked.
-    authority: the identifier of the issuing CA, from `ca_identifier`.
+    authority: the identifier of the issuing CA, from `hierarchy.describe`.
+    issuer_id: "" if it was imported without its issuer. `authority` is then only the CRL that listed it in Vault.
     account: the ACME account that ordered the certificate, if any.
     """
 
@@ -227,6 +233,8 @@ class Certificate(Record, frozen=True, kw_only=True):
     expires: int
     revoked: int = 0
     account: str = ""
+    reason: int = 0
+    """Why it was revoked: a key of `ledger.REASONS`."""
 
 
 async def find_cached(view: StorageView, path: str, kind: type[T]) -> T | None:
@@ -274,9 +282,7 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
             field="issuer_ref",
             details=MISSING_PREREQUISITE,
         )
-    issuer = await find_cached(view, f"issuers/{issuer_id}", Issuer)
-    if issuer is None:
-        raise MissingRecord("the index of issuers points to a missing issuer")
+    issuer = await _load_issuer(view, issuer_id)
     if usage and usage not in issuer.usage:
         raise InvalidArgument(
             f"the issuer cannot be used for this operation: its usage lacks {usage}", field="issuer_ref"
@@ -284,6 +290,19 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
     if usage == "issuing-certificates" and issuer.revoked:
         raise InvalidArgument("the issuer was revoked", field="issuer_ref")
     return issuer_id, issuer
+
+
+async def load_issuers(view: StorageView) -> dict[str, Issuer]:
+    """Return all issuers by id."""
+    issuer_ids = (await load_index(view)).issuers
+    return {issuer_id: await _load_issuer(view, issuer_id) async for issuer_id in paced(issuer_ids)}
+
+
+async def _load_issuer(view: StorageView, issuer_id: str) -> Issuer:
+    issuer = await find_cached(view, f"issuers/{issuer_id}", Issuer)
+    if issuer is None:
+        raise MissingRecord("the index of issuers points to a missing issuer")
+    return issuer
 
 
 async def load_private_key(view: StorageView, issuer: Issuer) -> bytes:
@@ -294,16 +313,6 @@ async def load_private_key(view: StorageView, issuer: Issuer) -> bytes:
             "the issuer cannot sign, because its private key is not in this mount", field="issuer_ref"
         )
     return key.private
-
-
-def ca_identifier(certificate: x509.Certificate) -> str:
-    """Return a CA identifier derived from the certificate's subject and public key.
-
-    Reissued and reimported issuers get the same identifier, and so share revocations, because a verifier accepts the
-    CRL of any of them.
-    """
-    key = certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    return hashlib.sha256(certificate.subject.public_bytes() + key).hexdigest()[:32]
 
 
 def new_id(ctx: HandlerContext) -> str:

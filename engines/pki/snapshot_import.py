@@ -7,25 +7,28 @@ from collections.abc import Mapping
 
 import msgspec
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Object, Response, StorageView, Text, Texts
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
-from holdfast.engines.pki import encoding, issuers, keys, records
+from holdfast.engines.pki import (
+    encoding,
+    hierarchy,
+    issuers,
+    keys,
+    ledger,
+    records,
+)
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme import store as acme
 from holdfast.engines.pki.acme.problems import Problem
 from holdfast.engines.pki.issuance import URLS
 from holdfast.engines.pki.records import Certificate, IndexEntry, Issuer, Key, Urls
-from holdfast.engines.pki.revocation import record_revocation
 from holdfast.proto.errors import InvalidArgument
-
-_NO_AUTHORITY = "unassigned"
-"""The CA identifier of a certificate whose issuer was deleted from a mount that has no default issuer."""
 
 _KEY: Mapping[str, Field] = {
     "private_key": Text(
@@ -81,18 +84,16 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     issuer_id, data, index = ctx.fields["id"], ctx.data, await records.load_index(view)
     name = data["issuer_name"] or ""
     issuers.check_name(name, _without(index.issuers, issuer_id), "issuer_name")
-    certificate = encoding.read_certificate(data["certificate"], "certificate")
+    der = encoding.read_certificate_der(data["certificate"], "certificate")
+    certificate = parse_certificate(der)
     issuers.check_is_ca(certificate, "certificate")
-    der, fingerprint = (
-        certificate.public_bytes(Encoding.DER),
-        keys.fingerprint(keys.public_der(certificate.public_key())),
-    )
+    fingerprint = hierarchy.describe(der).key_fingerprint
     key_id = next((key_id for key_id, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
     urls = Urls(**{kind: data[kind] or () for kind in URLS}, templating=bool(data["enable_aia_url_templating"]))
-    chain = tuple(encoding.read_certificate(pem, "ca_chain").public_bytes(Encoding.DER) for pem in data["ca_chain"])
+    chain = tuple(encoding.read_certificate_der(pem, "ca_chain") for pem in data["ca_chain"])
     issuer = Issuer(
         certificate=der,
-        authority=records.ca_identifier(certificate),
+        authority=hierarchy.describe(der).authority,
         key_id=key_id,
         chain=chain or (der,),
         manual=data["manual_chain"] or (),
@@ -121,24 +122,24 @@ class _Signers:
         self._default = by_id.get(default)
         self._by_subject: dict[bytes, list[tuple[str, x509.Certificate]]] = {}
         for issuer_id, issuer in sorted(by_id.items(), key=lambda item: not item[1].key_id):
-            parsed = x509.load_der_x509_certificate(issuer.certificate)
-            self._by_subject.setdefault(parsed.subject.public_bytes(), []).append((issuer_id, parsed))
+            parsed = parse_certificate(issuer.certificate)
+            self._by_subject.setdefault(names_of(issuer.certificate).subject, []).append((issuer_id, parsed))
 
     def build_record(self, der: bytes) -> tuple[int, Certificate]:
         """Return a certificate's serial number and record. Raises InvalidArgument.
 
-        As in Vault, a certificate whose issuer was deleted belongs to the default issuer's CRL.
+        Vault lists a certificate whose issuer was deleted on the default issuer's CRL, and that entry is kept.
         """
         try:
-            certificate = x509.load_der_x509_certificate(der)
-            issuer_id = self._find_issuer(certificate)
+            certificate = parse_certificate(der)
+            issuer_id = self._find_issuer(der)
             serial, expires = certificate.serial_number, int(certificate.not_valid_after_utc.timestamp())
         except encoding.PARSE_ERRORS:
             raise InvalidArgument("a certificate cannot be parsed", field="certificates") from None
         if not 0 < serial < 1 << 160:
             raise InvalidArgument("a certificate's serial number is not 1 to 20 bytes long", field="certificates")
         issuer = self._by_id.get(issuer_id, self._default)
-        authority = _NO_AUTHORITY if issuer is None else issuer.authority
+        authority = ledger.UNASSIGNED if issuer is None else issuer.authority
         return serial, Certificate(certificate=der, issuer_id=issuer_id, authority=authority, expires=expires)
 
     def belongs_on_crl(self, record: Certificate) -> bool:
@@ -146,14 +147,16 @@ class _Signers:
         own = next((issuer for issuer in self._by_id.values() if issuer.certificate == record.certificate), None)
         return own is None or (bool(record.issuer_id) and record.authority != own.authority)
 
-    def _find_issuer(self, certificate: x509.Certificate) -> str:
-        """Return the id of the certificate's issuer, or "". Key identifiers spare most signature checks."""
-        candidates = self._by_subject.get(certificate.issuer.public_bytes(), ())
-        key_identifier = _key_identifier(certificate, x509.AuthorityKeyIdentifier)
-        for issuer_id, candidate in candidates:
-            if key_identifier and key_identifier == _key_identifier(candidate, x509.SubjectKeyIdentifier):
-                return issuer_id
-        return next((issuer_id for issuer_id, ca in candidates if issuers.is_issued_by(certificate, ca)), "")
+    def _find_issuer(self, der: bytes) -> str:
+        """Return the id of a certificate's issuer, or "". An unambiguous key identifier spares the signature check."""
+        candidates = self._by_subject.get(names_of(der).issuer, ())
+        wanted = _key_identifier(parse_certificate(der), x509.AuthorityKeyIdentifier)
+        matching = [
+            id_ for id_, ca in candidates if wanted and wanted == _key_identifier(ca, x509.SubjectKeyIdentifier)
+        ]
+        if len({self._by_id[issuer_id].authority for issuer_id in matching}) == 1:
+            return matching[0]
+        return hierarchy.find_signer(self._by_id, der)
 
 
 def _key_identifier(
@@ -177,7 +180,8 @@ async def _import_certificates(ctx: HandlerContext, view: StorageView) -> Respon
         record = msgspec.structs.replace(record, account=item["account"] or record.account)
         records.save(view, path, record)
         if item["revocation_time"] is not None and signers.belongs_on_crl(record):
-            await record_revocation(view, serial, record, item["revocation_time"])
+            revoked = int(unix_time(item["revocation_time"]))
+            await ledger.publish(view, msgspec.structs.replace(record, revoked=revoked), ctx.now)
     return Response()
 
 

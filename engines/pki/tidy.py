@@ -13,15 +13,18 @@ import msgspec
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
-from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import walk
-from holdfast.engines.pki import effects, issuers, records
+from holdfast.engines.pki import (
+    effects,
+    issuers,
+    ledger,
+    records,
+)
 from holdfast.engines.pki.acme import accounts
 from holdfast.engines.pki.records import AutoTidy, Certificate, Record
-from holdfast.engines.pki.revocation import RevocationPage, Revocations
 from holdfast.proto.errors import InvalidArgument
 
 PAGE = 200
@@ -199,7 +202,9 @@ async def _certificates(tidying: TidyOperation, context: PeriodicContext, view: 
     removed = 0
     for name in names:
         record = await context.attempt(f"certs/{name}", records.find, view, f"certs/{name}", Certificate)
-        if record is not None and record.expires < before:
+        if record is None or record.expires >= before:
+            continue
+        if tidying.revoked or not record.revoked:  # OCSP needs the record for as long as the CRL lists it
             view.delete(f"certs/{name}")
             removed += 1
     after = names[-1] if len(names) >= PAGE else ""
@@ -211,21 +216,9 @@ async def _revocations(tidying: TidyOperation, context: PeriodicContext, view: S
     (path,) = await walk(view, "taken", after=tidying.after, limit=1) or ("",)
     if not path:
         return msgspec.structs.replace(tidying, after="")
-    unlisted = await context.attempt(f"taken/{path}", _unlist_expired, view, path, before) or 0
+    now_s = int(context.now.timestamp())
+    unlisted = await context.attempt(f"taken/{path}", ledger.unlist_expired, view, path, before, now_s) or 0
     return msgspec.structs.replace(tidying, unlisted=tidying.unlisted + unlisted, after=path)
-
-
-async def _unlist_expired(view: StorageView, path: str, before: int) -> int:
-    page = await records.find(view, f"taken/{path}", RevocationPage) or RevocationPage()
-    remaining = tuple(entry for entry in page.taken if entry[2] >= before)
-    if len(remaining) < len(page.taken):
-        records.save(view, f"taken/{path}", RevocationPage(taken=remaining))
-        summary = await records.find(view, f"revoked/{path.partition('/')[0]}", Revocations)
-        if summary is None:
-            raise MissingRecord("the summary of a CA's revocations is missing")
-        changed = msgspec.structs.replace(summary, count=summary.count + 1)  # invalidates cached CRLs
-        records.save(view, f"revoked/{path.partition('/')[0]}", changed)
-    return len(page.taken) - len(remaining)
 
 
 async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
@@ -242,7 +235,7 @@ async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: Stor
 
 async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
     before = int(context.now.timestamp()) - tidying.requested.issuer_safety_buffer
-    for issuer_id in await issuers.remove_expired(view, before, context.attempt):
+    for issuer_id in await issuers.remove_expired(view, before, context):
         context.audit(effects.DELETE_ISSUER, {"issuer": issuer_id})
     return tidying
 

@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, SideEffect, StorageView
-from holdfast.engines.pki import records
+from holdfast.engines.pki import cluster_urls, records
 from holdfast.engines.pki.acme import jws, nonces, store
 from holdfast.engines.pki.acme.jws import Jws
 from holdfast.engines.pki.acme.problems import Problem, malformed
@@ -91,7 +91,7 @@ async def directory_of(ctx: HandlerContext, view: StorageView) -> Directory:
     config = await store.config(view)
     if not config.enabled:
         raise NotFound("ACME is disabled for this mount: write enabled=true to config/acme")
-    mount_url = (await records.load_settings(view)).path.rstrip("/")
+    mount_url = (await cluster_urls.load(view)).path.rstrip("/")
     if not mount_url:
         raise FailedPrecondition("the mount's URL is not configured: write path=https://... to config/cluster")
     name = directory_name(ctx)
@@ -194,7 +194,8 @@ async def _verify_request(
         key = jws.public_key(header["jwk"])
         jws.check(message, key)
         return AcmeRequest(ctx, view, directory, message, key)
-    account_id = str(header["kid"]).removeprefix(f"{directory.url}/account/")
+    # The account may have been created under another cluster's URL.
+    account_id = str(header["kid"]).rpartition(f"/{directory.name}/account/")[2]
     account = await account_of(view, account_id)
     if account is None or account.directory != directory.name:
         raise Problem("accountDoesNotExist", "the account does not exist in this directory")

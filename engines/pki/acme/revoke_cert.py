@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from cryptography import x509
-
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys
+from holdfast.engines.pki import keys, ledger
 from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse
@@ -13,7 +12,7 @@ from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _REASONS = (0, 1, 2, 3, 4, 5, 6, 8, 9, 10)
-"""The reason codes of RFC 5280. They are accepted, but not included in CRLs."""
+"""The reason codes of RFC 5280. Those of a temporary hold are recorded as unspecified."""
 
 
 async def revoke(request: AcmeRequest) -> AcmeResponse:
@@ -23,10 +22,8 @@ async def revoke(request: AcmeRequest) -> AcmeResponse:
     if payload.get("reason", 0) not in _REASONS:
         raise Problem("badRevocationReason", "reason is not a revocation reason of RFC 5280")
     try:
-        certificate = x509.load_der_x509_certificate(der)
-        serial, record = await revoking.find_certificate(request.view, forms.pem(der))
-        if record.certificate != der:  # a different certificate with the same serial number
-            raise InvalidArgument("another certificate")
+        certificate = parse_certificate(der)
+        record = await revoking.find_certificate(request.view, der)
     except (*forms.PARSE_ERRORS, InvalidArgument, FailedPrecondition):
         raise malformed(
             "the certificate cannot be parsed, or is not a leaf certificate that this mount issued"
@@ -43,5 +40,9 @@ async def revoke(request: AcmeRequest) -> AcmeResponse:
     if record.revoked:
         raise Problem("alreadyRevoked", "the certificate is already revoked")
     if record.expires > request.now:
-        await revoking.record_revocation(request.view, serial, record, request.ctx.now)
+        reason = int(payload["reason"]) if payload.get("reason") in ledger.REASONS else 0
+        try:
+            await revoking.record_revocation(request.view, record, request.ctx.now, reason)
+        except FailedPrecondition as error:
+            raise malformed(error.message) from None
     return AcmeResponse(b"")

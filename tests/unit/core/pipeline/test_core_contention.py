@@ -7,7 +7,7 @@ import pytest
 from support.node.pki import crl, pki
 
 from holdfast.core.plugin import StorageView
-from holdfast.engines.pki import revocation
+from holdfast.engines.pki import ledger, revocation
 from holdfast.engines.pki.encoding import read_serial
 
 CERTIFICATES = 60
@@ -29,8 +29,9 @@ async def test_new_writes_do_not_overtake_a_slow_queued_write(monkeypatch: pytes
     slow, *others = (response["serial_number"] for response in issued)
     record_revocation, slow_evaluations = revocation.record_revocation, []
 
-    async def record_slowly(view: StorageView, serial: int, *arguments: Any) -> Any:
-        record = await record_revocation(view, serial, *arguments)
+    async def record_slowly(view: StorageView, *arguments: Any) -> Any:
+        record = await record_revocation(view, *arguments)
+        serial = ledger.serial_of(record)
         if serial == read_serial(slow):
             slow_evaluations.append(serial)
             for _ in range(100):  # enough event loop iterations for another write to commit

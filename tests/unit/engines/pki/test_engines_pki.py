@@ -16,7 +16,7 @@ from support.core_node import CoreNode
 from support.node.pki import WEB, crl, issued, parsed, pki, work
 from support.samples.pki import request
 
-from holdfast.engines.pki import revocation as revoking
+from holdfast.engines.pki import crl_encoding
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 
@@ -233,7 +233,7 @@ async def test_delta_crl_has_revocations_since_full_crl() -> None:
 
 
 async def test_revocations_span_many_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.engines.pki.revocation.PAGE_SIZE", 2)
+    monkeypatch.setattr("holdfast.engines.pki.ledger.PAGE_SIZE", 2)
     node = await pki()
     serials = {(await issued(node)).serial_number for _ in range(5)}
     for serial in serials:
@@ -343,8 +343,8 @@ async def test_ocsp_rejects_malformed_request() -> None:
 
 async def test_concurrent_requests_build_crl_once(monkeypatch: pytest.MonkeyPatch) -> None:
     node, made = await pki(), []
-    real = revoking._build_crl
-    monkeypatch.setattr(revoking, "_build_crl", lambda *args: made.append(1) or real(*args))
+    real = crl_encoding.sign_pages
+    monkeypatch.setattr(crl_encoding, "sign_pages", lambda *args: made.append(1) or real(*args))
     lists = await asyncio.gather(*(crl(node) for _ in range(20)))
     assert len(made) == len({one.signature for one in lists}) == 1
 
