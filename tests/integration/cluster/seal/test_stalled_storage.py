@@ -36,19 +36,25 @@ def test_upgraded_majority_stays_unsealed_and_then_unseals_the_earlier_release(t
         for node in cluster.nodes:
             disks.append(DiskShim(tmp_path / node.node_id, node.data_dir))
             preload(node.environment, compile_shim(SOURCE, tmp_path), disks[-1].variables())
-            configure(node, workers=int(node is cluster.nodes[0]), seal={"on_quorum_return": "peers"})
-        install(cluster.nodes[-1], "0.6.0")
+            configure(node, seal={"on_quorum_return": "peers"})
+            install(node, "0.6.0")
 
     with running_cluster(3, prepare) as running:
         *upgraded, released = running.cluster.nodes
         write_probe_secret(running)
-        await_serving(running, running.cluster.nodes)
+        configure(upgraded[0], workers=1)
+        for node in upgraded:
+            node.kill()
+            install(node, None)
+            node.start()
+            await_serving(running, running.cluster.nodes)
+        running.cluster.wait_for_workers()
         try:
             for disk in disks:
                 disk.set(sync_delay_ms=STALL_MS)
             with running.client(timeout_s=10, max_retries=0) as client, suppress(errors.HoldfastError):
                 client.kv.put("stalled", {"value": "unknown"})
-            eventually(lambda: running.seal_status(released).sealed, "0.6.0 seals itself")
+            eventually(lambda: running.seal_status(released).sealed, "0.6.0 seals itself", every_s=1)
             for node in upgraded:
                 eventually(lambda node=node: rejects_stale_reads(running, node), f"{node.node_id} stops stale reads")
             assert running.seal_status(released).sealed
