@@ -69,6 +69,8 @@ def secret_ids(site: Deployment) -> Iterator[Row]:
 def expiry(site: Deployment) -> Iterator[Row]:
     """Issue short leases, and poll when each disappears."""
     path = _mount_leases(site.cluster, "expiring", LEASE_TTL_S)
+    first = site.cluster.write(path, _HOST)["lease_id"].rpartition("/")[2]  # a new leader expires nothing at first
+    _wait(lambda: first not in _list_leases(site.cluster, path), "the first lease remained")
     seconds = 100 * site.seconds
     expiries: dict[str, float] = {}
     lateness_s: list[float] = []

@@ -105,6 +105,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("managed/private", {"read": _PRIVATE_KEY}, named_by="managed"),
         Extension("managed", unmatched=_MANAGED),
     ),
+    "ssh": (Extension("config/issuers"), Extension("issuer"), Extension("issuers")),
     "auth/approle": tuple(
         Extension(f"role/{{role_name}}/token-{name}")
         for name in ("explicit-max-ttl", "no-default-policy", "period", "policies", "type")

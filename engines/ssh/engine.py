@@ -1,6 +1,6 @@
-"""The SSH engine and its paths: the CA, roles and certificate signing. One-time passwords are in `otp.py`.
+"""The SSH engine and its paths for roles and certificate signing. One-time passwords are in `otp.py`.
 
-ca             the CA key pair (`Authority`)
+ca, issuers/   the CA keys (`authorities.py`)
 roles/<name>   a role (`role.Role` or `otp.PasswordRole`)
 zeroaddress    the roles that accept any IP address (`zero_address.py`)
 """
@@ -15,7 +15,6 @@ import msgspec
 
 from holdfast.common import insecure
 from holdfast.core.plugin import (
-    Boolean,
     Duration,
     FeatureLevel,
     Field,
@@ -24,27 +23,27 @@ from holdfast.core.plugin import (
     Operation,
     OperationSpec,
     PathSpec,
-    RawBody,
     Response,
     StorageView,
     Text,
     Texts,
 )
+from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.declared import response
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
 from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
-from holdfast.core.plugin.presentation import CREATES_ONLY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
-from holdfast.core.plugin.records import find, save
-from holdfast.engines.ssh import keys, zero_address
+from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
+from holdfast.core.plugin.records import find
+from holdfast.engines.ssh import authorities, default_ca, issuers, keys, zero_address
 from holdfast.engines.ssh import otp as passwords
+from holdfast.engines.ssh.default_ca import KEY_BITS, KEY_TYPE, PEM_BYTES_MAX
 from holdfast.engines.ssh.otp import PasswordRole
 from holdfast.engines.ssh.role import (
     CA_ROLE_FIELDS,
@@ -60,9 +59,7 @@ from holdfast.engines.ssh.role import (
     role_from_request,
     signer_risks,
 )
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
-
-_PEM_BYTES_MAX = 16 * 1024
+from holdfast.proto.errors import InvalidArgument
 
 
 class _Caseless(Text):
@@ -72,29 +69,6 @@ class _Caseless(Text):
         return super().read(value.lower() if isinstance(value, str) else value, name)
 
 
-_KEY_TYPE = Text("The type of the new key.", choices=keys.KEY_TYPES)
-_KEY_BITS = Integer("The key size in bits, for key types that have several sizes.", maximum=16384, default=0)
-_AUTHORITY: Mapping[str, Field] = {
-    "generate_signing_key": Boolean("Generate the CA key. Otherwise send it in private_key."),
-    "private_key": Text(
-        "An existing CA private key to import.", bytes_max=_PEM_BYTES_MAX, secret=True, value_format=Format.MULTILINE
-    ),
-    "public_key": Text(
-        "The CA public key. Optional: it is derived from private_key.",
-        bytes_max=_PEM_BYTES_MAX,
-        value_format=Format.MULTILINE,
-    ),
-    "key_type": _KEY_TYPE,
-    "key_bits": _KEY_BITS,
-}
-_IMPORTED_AUTHORITY: Mapping[str, Field] = {
-    "private_key": Text(
-        "The CA private key.", bytes_max=_PEM_BYTES_MAX, required=True, secret=True, value_format=Format.MULTILINE
-    ),
-    "public_key": Text(
-        "The CA public key, as Vault returns it.", bytes_max=_PEM_BYTES_MAX, value_format=Format.MULTILINE
-    ),
-}
 _CERTIFICATE: Mapping[str, Field] = {
     "valid_principals": Texts("The user names or host names for which the certificate is valid."),
     "cert_type": Text("The certificate type. Defaults to user.", choices=(USER, HOST), null_value=NotNull()),
@@ -106,13 +80,13 @@ _CERTIFICATE: Mapping[str, Field] = {
 _SIGN = {
     "public_key": Text(
         "The public key to sign, as in a .pub file.",
-        bytes_max=_PEM_BYTES_MAX,
+        bytes_max=PEM_BYTES_MAX,
         required=True,
         value_format=Format.MULTILINE,
     ),
     **_CERTIFICATE,
 }
-_ISSUE = {**_CERTIFICATE, "key_type": replace(_KEY_TYPE, null_value=NotNull()), "key_bits": _KEY_BITS}
+_ISSUE = {**_CERTIFICATE, "key_type": replace(KEY_TYPE, null_value=NotNull()), "key_bits": KEY_BITS}
 _ROLE: Mapping[str, Field] = {
     "key_type": _Caseless(
         "ca for a role that signs certificates, or otp for a role that generates one-time passwords.",
@@ -155,19 +129,6 @@ def _role_from_response(_kind: object, data: Mapping[str, Any]) -> Role | Passwo
     return from_response(PasswordRole, data) if data["key_type"] == "otp" else from_response(Role, data)
 
 
-class Authority(msgspec.Struct, frozen=True, kw_only=True):
-    """The CA key pair. `private` is PKCS #8, and `public` is in authorized_keys format."""
-
-    format: int = 1
-    private: bytes
-    public: str
-    written: str = ""
-    """The public key as the client sent it, with its comment. Terraform replaces a CA that reads back otherwise."""
-
-    def __repr__(self) -> str:
-        return "<Authority>"
-
-
 class SshEngine:
     """The SSH engine. All its state is in the storage view."""
 
@@ -175,14 +136,13 @@ class SshEngine:
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
     presentation = EnginePresentation(
         response_fields=(
-            *unmasked("signed_key public_key serial_number"),
+            *unmasked("signed_key public_key serial_number issuer_id issuer_name default"),
             *masked("private_key"),
             *masked("key", label="One-time password"),
             *unmasked("private_key_type key_type username ip port role_name roles key_info message"),
         )
     )
     sole_routes = (
-        "config/ca",
         "config/zeroaddress",
         "creds/{role}",
         "lookup",
@@ -193,33 +153,13 @@ class SshEngine:
 
     def paths(self) -> Sequence[PathSpec]:
         paths = (
-            PathSpec(
-                "config/ca",
-                {
-                    Operation.READ: OperationSpec(self.read_authority, "Read the CA public key."),
-                    Operation.UPDATE: OperationSpec(
-                        self.make_authority, "Generate or import the CA key.", _AUTHORITY, presentation=CREATES_ONLY
-                    ),
-                    Operation.DELETE: OperationSpec(self.delete_authority, "Delete the CA key."),
-                },
-                "The CA that signs SSH certificates.",
-                null_clears=True,
-            ),
+            *default_ca.PATHS,
+            *issuers.PATHS,
             zero_address.PATH,
             PathSpec(
                 "tidy/dynamic-keys",
                 {Operation.DELETE: OperationSpec(self.tidy_dynamic_keys, "Report that no dynamic keys are stored.")},
                 "For compatibility with Vault, which once had dynamic keys.",
-            ),
-            PathSpec(
-                "public_key",
-                {
-                    Operation.READ: OperationSpec(
-                        self.public_key, "Read the CA public key as plain text, for TrustedUserCAKeys."
-                    )
-                },
-                "The CA public key. Requires no token.",
-                unauthenticated=True,
             ),
             *_ROLES.record_paths(
                 OperationSpec(self.write_role, "Create or replace a role.", _ROLE),
@@ -277,10 +217,9 @@ class SshEngine:
                 },
                 "Finds the roles that generate one-time passwords for a server.",
             ),
-            import_path("ca", self.import_authority, "Import the CA key.", _IMPORTED_AUTHORITY),
         )
         sign = Effect("role.sign", "update sign/{role}", vault_routes("update issue/{role}"))
-        return with_effects(paths, [sign, zero_address.WRITE_ROLE])
+        return with_effects(paths, [sign, zero_address.WRITE_ROLE, *issuers.EFFECTS])
 
     revokes_in_view = True
     imported_lease_fields = passwords.IMPORTED_LEASE
@@ -304,54 +243,6 @@ class SshEngine:
             for finding in risk_findings(f"roles/{name}", _risks(role)):
                 yield finding
 
-    # --- the CA
-
-    async def read_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Return the CA public key."""
-        return Response(data={"public_key": _public_key(ctx, await _authority(view))})
-
-    async def public_key(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Return the CA public key as plain text."""
-        try:
-            authority = await _authority(view)
-        except InvalidArgument:
-            raise NotFound("no CA is configured") from None
-        text = _public_key(ctx, authority) if ctx.like_vault else f"{authority.public}\n"
-        return Response(raw=RawBody(content_type="text/plain", body=text.encode()))
-
-    async def make_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Generate or import the CA key."""
-        data = ctx.data
-        if await view.get("ca") is not None:
-            raise FailedPrecondition(
-                "keys are already configured: delete the CA first, if no server needs to trust it any more"
-            )
-        if data["private_key"]:
-            private = await ctx.compute(keys.read_private, data["private_key"])
-        elif data["generate_signing_key"] is False:
-            raise InvalidArgument("private_key is missing: send one, or set generate_signing_key", field="private_key")
-        else:
-            private = await ctx.generate(keys.new_key, data["key_type"] or "rsa", data["key_bits"])
-        authority = _new_authority(private, data["public_key"])
-        save(view, "ca", authority)
-        is_returned = not data["private_key"] or (ctx.like_vault and data["generate_signing_key"] is None)
-        return Response(data={"public_key": _public_key(ctx, authority)} if is_returned else None)
-
-    async def import_authority(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Store the CA key of a Vault snapshot. Unlike `config/ca`, this can be repeated."""
-        private = await ctx.compute(keys.read_private, ctx.data["private_key"])
-        try:
-            authority = _new_authority(private, ctx.data["public_key"])
-        except InvalidArgument:  # Vault does not check that the two keys match
-            authority = _new_authority(private, "")
-        save(view, "ca", authority)
-        return Response()
-
-    async def delete_authority(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Delete the CA key, if it exists."""
-        view.delete("ca")
-        return Response()
-
     async def tidy_dynamic_keys(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         """Return Vault's response for a mount without dynamic keys."""
         return Response(data={"message": "Removed 0 of 0 host keys."})
@@ -367,6 +258,9 @@ class SshEngine:
             signer_risks(role) or not role.allowed_user_key_lengths.keys() <= set(keys.KEY_TYPES)
         ):
             (await view.feature_level()).require(FeatureLevel.V0_4, "ssh-rsa or an unknown key type in an SSH role")
+        if isinstance(role, Role) and role.issuer_ref:
+            (await view.feature_level()).require(FeatureLevel.V0_7, "issuer_ref in an SSH role")
+            await authorities.load_issuer(view, role.issuer_ref)
         warnings = insecure.accept(_risks(role))
         _ROLES.save(ctx, view, role)
         return Response(warnings=warnings)
@@ -419,20 +313,25 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
     cert_extensions = extensions(role, data["extensions"], ctx.caller)
     serial = int.from_bytes(ctx.random_bytes(8), "big") >> 1
     now = int(ctx.now.timestamp())
-    signed = await ctx.compute(
-        keys.certificate,
-        (await _authority(view)).private,
-        keys.to_authorized_key(public),
-        kind == HOST,
-        serial,
-        data["key_id"] or _key_id(ctx, role, keys.hash_of(public)),
-        valid_principals,
-        now - role.not_before_duration,
-        now + ttl_s,
-        tuple(critical.items()),
-        tuple(cert_extensions.items()),
-        keys.SHA_256 if ctx.like_vault and role.algorithm_signer in ("", "default") else role.algorithm_signer,
+    authority = await authorities.load_issuer(view, role.issuer_ref or authorities.DEFAULT)
+    template = keys.CertificateTemplate(
+        nonce=ctx.random_bytes(32),
+        public=public.blob,
+        is_host=kind == HOST,
+        serial=serial,
+        key_id=data["key_id"] or _key_id(ctx, role, keys.hash_of(public)),
+        principals=valid_principals,
+        not_before=max(0, now - role.not_before_duration),
+        not_after=now + ttl_s,
+        critical_options=tuple(critical.items()),
+        extensions=tuple(cert_extensions.items()),
     )
+    algorithm = keys.SHA_256 if ctx.like_vault and role.algorithm_signer in ("", "default") else role.algorithm_signer
+    arguments = (template, authority.private, authority.public, algorithm)
+    if authority.public.startswith(keys.FAST_TYPES):
+        signed = await ctx.compute(run_without_thread, keys.sign_certificate, *arguments)
+    else:
+        signed = await ctx.compute(keys.sign_certificate, *arguments)
     return {"serial_number": f"{serial:x}", "signed_key": f"{signed}\n"}
 
 
@@ -461,32 +360,14 @@ def _role_to_response(role: Role | PasswordRole) -> dict[str, Any]:
         body["allowed_user_key_lengths"] = {
             name: list(lengths) for name, lengths in role.allowed_user_key_lengths.items()
         }
+        if role.issuer_ref:
+            body["issuer_ref"] = role.issuer_ref
         body["algorithm_signer"] = role.algorithm_signer or "default"
     return body
 
 
 def _risks(role: Role | PasswordRole) -> list[insecure.Risk]:
     return risks(role) if isinstance(role, Role) else unmatchable(passwords.check_otp_patterns, role)
-
-
-def _new_authority(private: bytes, written: str) -> Authority:
-    """Return a CA. Raise InvalidArgument unless `written` is empty, or the matching public key and nothing else."""
-    public = keys.public_of(private)
-    if written and keys.to_authorized_key(keys.read_public(written)) != public:
-        raise InvalidArgument("public_key does not match private_key", field="public_key")
-    # Servers trust every line of this text, so further lines are dropped.
-    return Authority(private=private, public=public, written=written if len(written.strip().splitlines()) == 1 else "")
-
-
-def _public_key(ctx: HandlerContext, authority: Authority) -> str:
-    return authority.written or (f"{authority.public}\n" if ctx.like_vault else authority.public)
-
-
-async def _authority(view: StorageView) -> Authority:
-    authority = await find(view, "ca", Authority)
-    if authority is None:
-        raise InvalidArgument("keys haven't been configured yet: create a CA at config/ca")
-    return authority
 
 
 async def _role(ctx: HandlerContext, view: StorageView, kind: type[T]) -> T:

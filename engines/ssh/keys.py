@@ -11,7 +11,6 @@ from typing import Any, ClassVar
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
-from cryptography.hazmat.primitives.serialization import SSHCertificateBuilder, SSHCertificateType
 
 from holdfast.core.plugin import Field
 from holdfast.core.plugin.fields import Integers, coerce_map
@@ -35,6 +34,10 @@ _HASHES = {SHA_256: hashes.SHA256(), _SHA_512: hashes.SHA512(), SHA_1: hashes.SH
 ALGORITHMS = tuple(_HASHES)
 _FIDO_TYPES = ("sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com")
 _LENGTHS = Integers("The allowed lengths of a key type.", maximum=16384)
+_PRINCIPALS_MAX = 256
+
+FAST_TYPES = ("ssh-ed25519", "ecdsa-sha2-nistp256")
+"""The CA keys whose signature costs less than a switch to a thread."""
 
 RawPublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
@@ -45,6 +48,22 @@ class SshPublicKey:
 
     key: RawPublicKey
     blob: bytes
+
+
+@dataclass(frozen=True, kw_only=True)
+class CertificateTemplate:
+    """The contents of a certificate. public: the key's wire encoding. not_before, not_after: Unix times."""
+
+    nonce: bytes
+    public: bytes
+    is_host: bool
+    serial: int
+    key_id: str
+    principals: tuple[str, ...]
+    not_before: int
+    not_after: int
+    critical_options: tuple[tuple[str, str], ...]
+    extensions: tuple[tuple[str, str], ...]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -150,66 +169,38 @@ def check_length(public: SshPublicKey, allowed: Mapping[str, tuple[int, ...]]) -
     raise InvalidArgument("the role does not allow keys of this type and length", field="public_key")
 
 
-def certificate(
-    authority: bytes,
-    public: str,
-    for_host: bool,  # noqa: FBT001  (arguments of `compute` are hashable and in their order)
-    serial: int,
-    key_id: str,
-    principals: tuple[str, ...],
-    not_before: int,
-    not_after: int,
-    critical: tuple[tuple[str, str], ...],
-    extensions: tuple[tuple[str, str], ...],
-    algorithm: str,
-) -> str:
-    """Sign a certificate and return it in OpenSSH format.
+def sign_certificate(template: CertificateTemplate, private: bytes, public: str, algorithm: str) -> str:
+    """Sign a certificate with a CA's key pair, and return it in OpenSSH format. algorithm: applies to an RSA key.
 
-    not_before, not_after: the validity period, as Unix times.
-    algorithm: the signature algorithm, if the CA has an RSA key.
+    The library's builder supports neither FIDO keys nor the choice of an RSA hash.
     """
-    subject = read_public(public)
-    builder = (
-        SSHCertificateBuilder()
-        .public_key(subject.key)
-        .type(SSHCertificateType.HOST if for_host else SSHCertificateType.USER)
-        .serial(serial)
-        .key_id(key_id.encode())
-        .valid_after(not_before)
-        .valid_before(not_after)
+    if len(template.principals) > _PRINCIPALS_MAX:
+        raise InvalidArgument(
+            f"OpenSSH rejects a certificate with over {_PRINCIPALS_MAX} principals: request several certificates",
+            field="valid_principals",
+        )
+    key_type, key_fields = _split_string(template.public)
+    fields = (
+        _strings(key_type.removesuffix(b"@openssh.com") + b"-cert-v01@openssh.com", template.nonce),
+        key_fields,
+        template.serial.to_bytes(8),
+        (2 if template.is_host else 1).to_bytes(4),
+        _strings(template.key_id.encode(), _strings(*map(str.encode, template.principals))),
+        template.not_before.to_bytes(8),
+        template.not_after.to_bytes(8),
+        _strings(_options(template.critical_options), _options(template.extensions)),
+        _strings(b""),  # reserved
+        _strings(base64.b64decode(public.split()[1])),
     )
-    if principals:
-        builder = builder.valid_principals([name.encode() for name in principals])
-    else:
-        builder = builder.valid_for_all_principals()  # type: ignore[no-untyped-call]
-    for name, value in critical:
-        builder = builder.add_critical_option(name.encode(), value.encode())
-    for name, value in extensions:
-        builder = builder.add_extension(name.encode(), value.encode())
-    signer = private_keys.load(authority)
-    signed = builder.sign(signer).public_bytes().decode()
-    is_fido = public.startswith("sk-")
-    if not is_fido and not (algorithm in (SHA_256, SHA_1) and isinstance(signer, rsa.RSAPrivateKey)):
-        return signed
-    # The library supports neither FIDO keys nor other RSA hashes, so its certificate is edited and signed again.
-    body = base64.b64decode(signed.split()[1])
-    body = _without_signature(body, base64.b64decode(_encode(signer.public_key()).split()[1]))
-    if is_fido:
-        body = _with_fido_key(body, subject)
-    return _line(body + _strings(_signature(signer, body, algorithm)))
+    body = b"".join(fields)
+    return _line(body + _strings(_signature(private_keys.load(private), body, algorithm)))
 
 
-def _without_signature(blob: bytes, ca_blob: bytes) -> bytes:
-    """Return the signed part of a certificate, which ends with the CA's public key."""
-    return blob[: blob.rindex(ca_blob) + len(ca_blob)]
-
-
-def _with_fido_key(body: bytes, subject: SshPublicKey) -> bytes:
-    """Replace a certificate's type and key with those of the FIDO key (OpenSSH's PROTOCOL.u2f)."""
-    nonce, rest = _split_string(_split_string(body)[1])
-    _, plain_fields = _split_string(base64.b64decode(_encode(subject.key).split()[1]))
-    key_type, fido_fields = _split_string(subject.blob)
-    return _strings(key_type.replace(b"@", b"-cert-v01@"), nonce) + fido_fields + rest[len(plain_fields) :]
+def _options(pairs: tuple[tuple[str, str], ...]) -> bytes:
+    """Encode options in the order of their names. A value is a string inside a string, unless it is empty."""
+    return b"".join(
+        _strings(name.encode(), _strings(value.encode()) if value else b"") for name, value in sorted(pairs)
+    )
 
 
 def _signature(signer: Any, body: bytes, algorithm: str) -> bytes:

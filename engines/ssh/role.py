@@ -15,6 +15,7 @@ from holdfast.core.plugin.declared import Written, parameters, updated
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.identity_templates import check_template, expand, expand_list
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
+from holdfast.engines.ssh.authorities import DEFAULT, ISSUER_REFERENCE
 from holdfast.engines.ssh.keys import ALGORITHMS, KEY_TYPES, SHA_1, KeyLengths
 from holdfast.proto.errors import InvalidArgument
 
@@ -103,9 +104,14 @@ class Role(msgspec.Struct, frozen=True, kw_only=True, tag="ca"):
         int, Duration("How far to backdate the start of validity, to tolerate clock skew.")
     ] = 30
     written: Written = ()
+    issuer_ref: str | msgspec.UnsetType = msgspec.UNSET
+    """The ID or name of the signing issuer, unless that is the default."""
 
 
-CA_ROLE_FIELDS: Mapping[str, Field] = parameters(Role, replaces=True)
+CA_ROLE_FIELDS: Mapping[str, Field] = {
+    **parameters(Role, replaces=True),
+    "issuer_ref": Text("The ID or name of the signing issuer.", default=DEFAULT, refers_to=ISSUER_REFERENCE),
+}
 
 
 def role_from_request(data: Mapping[str, Any]) -> Role:
@@ -117,7 +123,8 @@ def role_from_request(data: Mapping[str, Any]) -> Role:
         )
     if 0 < data["max_ttl"] < data["ttl"]:
         raise InvalidArgument("ttl must not be longer than max_ttl", field="ttl")
-    return updated(Role, data)
+    role = updated(Role, data)
+    return role if data["issuer_ref"] in ("", DEFAULT) else msgspec.structs.replace(role, issuer_ref=data["issuer_ref"])
 
 
 def risks(role: Role) -> list[Risk]:

@@ -19,6 +19,9 @@ _TOTP_SETTINGS = {**{name: name for name in ("issuer", "account_name", "algorith
 
 async def carry_ssh(area: Area) -> None:
     """Bring an SSH CA up to date."""
+    for issuer_id in await area.records("issuers"):
+        reason = "Vault has one SSH CA for each mount, so only the default issuer is carried"
+        area.add(Severity.NOT_CARRIED, "SSH issuer", f"issuer/{issuer_id}", reason)
     ours = await area.record("ca")
     with area.carrying("SSH CA", "config/ca"):
         current = (await read_optional(area, "config/ca") or {}).get("public_key", "")

@@ -16,7 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::ResourceWarn
 
 @pytest.fixture
 def lint(tmp_path, capsys):
-    from pkilint.bin import lint_crl, lint_ocsp_response, lint_pkix_cert  # noqa: PLC0415  (slow to import)
+    from pkilint.bin import lint_crl, lint_ocsp_response, lint_pkix_cert  # slow to import
 
     commands = {
         "certificate": (lint_pkix_cert, []),

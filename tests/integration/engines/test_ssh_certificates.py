@@ -159,3 +159,38 @@ async def test_a_fido_key_gets_a_certificate_of_its_own_type(
     assert fingerprint in description
     assert algorithm in description
     assert base64.b64decode(fingerprint.removeprefix("SHA256:") + "=").hex() in description, "in the key id"
+
+
+async def test_rotation_locks_nobody_out_and_ends_the_old_key(tmp_path: Path) -> None:
+    node = await CoreNode(engines=[SshEngine()]).bootstrap()
+    node.time = time.time()
+    await node.ask("update", "sys/mounts/ssh", {"type": "ssh"})
+    await node.ask("update", "ssh/config/ca", {"key_type": "ec"})
+    await node.ask("update", "ssh/issuer/default", {"issuer_name": "old"})
+    await node.ask("update", "ssh/issuers/import/new", {"key_type": "ed25519"})
+    users = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": ME, "default_user": ME}
+    hosts = {"key_type": "ca", "allow_host_certificates": True, "allowed_domains": "*", "issuer_ref": "new"}
+    await node.ask("update", "ssh/roles/users", users)
+    await node.ask("update", "ssh/roles/hosts", hosts)
+    host = {"public_key": keygen(tmp_path / "host"), "cert_type": "host", "valid_principals": "node.example.com"}
+    (tmp_path / "host-cert.pub").write_text((await node.ask("update", "ssh/sign/hosts", host))["signed_key"])
+    user = {"public_key": keygen(tmp_path / "me")}
+
+    async def trust(*names: str) -> None:
+        responses = [await node.respond("read", f"ssh/issuer/{name}/public_key", token="") for name in names]
+        lines = [response.raw.body.decode() for response in responses]
+        (tmp_path / "ca.pub").write_text("".join(lines))
+        (tmp_path / "known_hosts").write_text("".join(f"@cert-authority * {line}" for line in lines))
+
+    await trust("old", "new")
+    before = (await node.ask("update", "ssh/sign/users", user))["signed_key"]
+    await node.ask("update", "ssh/config/issuers", {"default": "new"})
+    after = (await node.ask("update", "ssh/sign/users", user))["signed_key"]
+    (port,) = free_ports(1)
+    login = login_at(tmp_path, port)
+    with sshd(tmp_path, port):
+        assert [login(before).stdout, login(after).stdout] == ["in\n", "in\n"]
+        await node.ask("delete", "ssh/issuer/old")
+        await trust(*(await node.ask("list", "ssh/issuers"))["keys"])
+        assert "Permission denied" in login(before).stderr
+        assert login(after).stdout == "in\n"

@@ -24,6 +24,8 @@ GATED: dict[str, str] = {
     "cluster.seal.providers.baselines:Baselines": "`prepare` writes nothing below level 6",
     "cluster.seal.providers.records:PreviousWrap": "`ProviderWraps.enrol` replaces no wrap below level 6",
     "cluster.seal.providers.records:ProviderRecord.previous": "`ProviderWraps.enrol` replaces no wrap below level 6",
+    "engines.ssh.authorities:Authority.name": "the issuer routes write nothing below level 6",
+    "engines.ssh.role:Role.issuer_ref": "`write_role` rejects it below level 6",
     "engines.transit.keyring:Key.counter_kdf": "`check_restorable` rejects such a key below level 6",
     "engines.transit.keyring:Key.duplicates_dismissed_through": "a dismissal is rejected below level 6",
 }
@@ -50,7 +52,9 @@ NOT_STORED: set[str] = {
 }
 """The new or changed types that are only messages, settings or values in memory."""
 
-MOVED: dict[str, str] = {}
+MOVED: dict[str, str] = {
+    "engines.ssh.authorities:Authority": "engines.ssh.engine:Authority",
+}
 """The release's name for each type that was moved or renamed."""
 
 
