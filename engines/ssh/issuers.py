@@ -21,6 +21,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.effects import Effect, Via
 from holdfast.core.plugin.names import PAGING, all_names, paced
+from holdfast.core.plugin.presentation import Capture
 from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import authorities, default_ca
 from holdfast.engines.ssh.authorities import DEFAULT, ISSUER_REFERENCE, Authority
@@ -178,7 +179,7 @@ def _to_response(ctx: HandlerContext, authority: Authority) -> dict[str, str]:
 
 _NAME_HELP = "The name of the issuer."
 _IMPORT = {**default_ca.AUTHORITY, "set_default": Boolean("Make it the default issuer at once.", default=False)}
-_REFERENCE = {"issuer_ref": Text("The ID or name of the issuer, or default.", refers_to=ISSUER_REFERENCE)}
+_REFERENCE = {"issuer_ref": Capture("The ID or name of the issuer, or default.", ISSUER_REFERENCE)}
 
 PATHS = (
     PathSpec("issuers", {Operation.LIST: OperationSpec(_list, "List the issuers.", PAGING)}, "The CA keys."),
@@ -195,7 +196,7 @@ PATHS = (
         "issuers/import/{issuer_name}",
         {Operation.UPDATE: OperationSpec(_import, "Generate or import a named issuer.", _IMPORT)},
         "Adds a CA key with a name.",
-        captures={"issuer_name": Text(_NAME_HELP)},
+        captures={"issuer_name": _NAME_HELP},
     ),
     PathSpec(
         "issuer/{issuer_ref}",
