@@ -219,7 +219,7 @@ class Peer:
 
     match_index: the highest log index that is durable on the member.
     last_contact_ms: the time since the leader last heard from the member.
-    eligible: the member is unsealed, so it can be the leader.
+    eligible: the member is unsealed and its clock is not wrong, so it can be the leader.
     """
 
     node_id: str

@@ -99,6 +99,8 @@ async def _advance(services: Services, context: PeriodicContext, view: StorageVi
     if rotation.due > now:  # the index entry was outdated, for example because the record was restored
         view.put(due_at(rotation.due, FOLDER, secret_id), b"")
         return
+    if is_ahead(rotation.rotated, now):
+        rotation = msgspec.structs.replace(rotation, rotated=now)
     try:
         after = await _RotationStep(context, view, services, secret_id, rotation).taken()
     except (HoldfastError, NothingDone) as error:
@@ -194,7 +196,7 @@ class _RotationStep:
         """
         rotation, secret = self._rotation, await self._secret()
         written = secret.versions[secret.current].created.timestamp() if secret.current else 0
-        if rotation.rotation_period and written > rotation.rotated:
+        if rotation.rotation_period and written > rotation.rotated and not is_ahead(written, self._now):
             rotation = msgspec.structs.replace(rotation, rotated=written)
         due = rotation.next(self._now)
         if not due or due > self._now:

@@ -37,8 +37,7 @@ def test_a_follower_with_a_slow_clock_rejects_expired_tokens_and_reports_its_ske
         configure(slow, workers=1)
         running.restart([slow])
         running.cluster.wait_for_workers()
-        if running.cluster.wait_serving() is slow:
-            root.sys.step_down()
+        eventually(lambda: running.cluster.wait_serving() is not slow, "a node with a correct clock leads")
 
         def is_accepted(address: str, token: str) -> bool:
             with running.client(address, token=token) as client:  # a new connection, which either process may get
@@ -69,3 +68,4 @@ def test_a_follower_with_a_slow_clock_rejects_expired_tokens_and_reports_its_ske
         with urllib.request.urlopen(f"https://{slow.api_address}/v1/sys/health?standbyok=1", context=context) as health:
             assert json.load(health)["clock_skew_ms"] == pytest.approx(-BEHIND_S * 1000, abs=5000)
         assert "clock_skewed" in slow.log_file.read_text()
+        assert Holdfast(running, tmp_path).json("operator purge-hold end -yes")["data"]["remaining_seconds"] == 0

@@ -42,10 +42,10 @@ async def test_oidc_key_rotates_one_period_after_the_correction() -> None:
     node = await mounted_node(TransitEngine(), {})
     await node.ask("update", "identity/oidc/key/app", {"algorithm": "ES256", "rotation_period": "24h"})
     await node.ask("update", "identity/oidc/role/app", {"key": "app"})
-    before = await node.answer("read", "identity/oidc/.well-known/keys")
+    before = await node.respond("read", "identity/oidc/.well-known/keys")
     for step_s in (-YEAR_S, 86400):
         node.jobs.advance(step_s)
         while await node.jobs.housekeeper.step():
             pass
-    after = await node.answer("read", "identity/oidc/.well-known/keys")
+    after = await node.respond("read", "identity/oidc/.well-known/keys")
     assert after.raw != before.raw

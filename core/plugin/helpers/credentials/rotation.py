@@ -178,7 +178,7 @@ class Rotation(Generic[R, S]):
 
     async def _correct_times(self, view: StorageView, name: str, now: float) -> float:
         """Implement `due_index.Correct`. A last rotation in the future counts as now, so rotation windows hold."""
-        role = await find(view, f"{self.folder}/{name}", self.kind)
+        role: R | None = await find(view, f"{self.folder}/{name}", self.kind)
         if role is None:
             return 0
         corrected = msgspec.structs.replace(

@@ -170,7 +170,7 @@ function ClockSkew({ members }: { members: Member[] }) {
   );
   return skewed.length ? (
     <Alert tone="warning" title="The clocks differ">
-      {skewed.join(" ")} The leader's clock decides what has expired. Repair the time synchronization.
+      {skewed.join(" ")} The majority's time decides what has expired. Repair the time synchronization.
     </Alert>
   ) : null;
 }
