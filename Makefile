@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -160,6 +160,10 @@ simulate-founding: dev ## run SEEDS=100 self-initializing clusters that grow and
 simulate-clocks: SEEDS = 200
 simulate-clocks: dev ## run SEEDS=200 simulations of wrong clocks, each beside a twin with correct ones
 	@$(SIMULATE_REPLICATION) --scenario clocks $(SEEDS)
+
+simulate-ledger: SEEDS = 200
+simulate-ledger: dev ## run SEEDS=200 failovers and restores, after which every output that a client received must work unless it was retired
+	@$(SIMULATE_REPLICATION) --scenario ledger $(SEEDS)
 
 simulate-credentials: SEEDS = 200
 simulate-credentials: dev ## run SEEDS=200 simulations that check leases and rotations against real PostgreSQL, Valkey and LDAP servers

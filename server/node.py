@@ -786,7 +786,13 @@ class Node:
                 event=self._auditing.event,
                 runtime=runtime,
             ).mounts(),
-            *self._replication.mounts(operation_tokens, self._seal, self._safety_copies, self._auditing),
+            *self._replication.mounts(
+                operation_tokens,
+                self._seal,
+                self._safety_copies,
+                self._auditing,
+                Declarations(self._upkeep.engines, self._upkeep.methods),
+            ),
             *Redemption(
                 consensus,
                 lambda request: self._core.serve_unauthenticated(request),

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from holdfast.auth.approle.imports import import_path
+from holdfast.auth.approle.merging import MERGE_RULES
 from holdfast.auth.approle.records import (
     Role,
     SecretId,
@@ -53,6 +54,7 @@ class ApproleMethod:
     kind = "auth"
 
     type = "approle"
+    merge_rules = MERGE_RULES
     presentation = EnginePresentation(
         response_fields=(
             *masked("secret_id"),

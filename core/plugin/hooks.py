@@ -17,6 +17,7 @@ from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.inventory import NO_INVENTORY, Inventory
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
+from holdfast.core.plugin.merging import MergeRule
 from holdfast.core.plugin.pending_deletions import PendingDeletions
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
 from holdfast.core.plugin.probes import Probe
@@ -78,6 +79,8 @@ class Hooks:
     """See `external_state.py`."""
     inventory: Inventory = NO_INVENTORY
     """See `inventory.py`."""
+    merge_rules: Sequence[MergeRule] = ()
+    """See `merging.py`."""
     pending_deletions: PendingDeletions | None = None
     """See `pending_deletions.py`."""
     connection_probe: Probe | None = None
@@ -94,8 +97,10 @@ NO_HOOKS = Hooks()
 def resolve_hooks(engine: Engine) -> Hooks:
     """Return the hooks that a plugin has now."""
     declared = {hook.name: getattr(engine, hook.name) for hook in fields(Hooks) if hasattr(engine, hook.name)}
-    if not _are_checks(declared.get("attention")):  # an earlier plugin may use the name for something else
+    if not _are_all(declared.get("attention"), RecordCheck):  # an earlier plugin may use the name for something else
         declared.pop("attention", None)
+    if not _are_all(declared.get("merge_rules"), MergeRule):
+        declared.pop("merge_rules", None)
     if not isinstance(declared.get("external_state"), ExternalState):
         declared.pop("external_state", None)
     if not isinstance(declared.get("inventory"), Inventory):
@@ -112,8 +117,8 @@ def hooks_by_type(engines: Mapping[str, Engine]) -> Mapping[str, Hooks]:
     return {name: resolve_hooks(engine) for name, engine in engines.items()}
 
 
-def _are_checks(value: object) -> bool:
-    return isinstance(value, Sequence) and all(isinstance(check, RecordCheck) for check in value)
+def _are_all(value: object, kind: type) -> bool:
+    return isinstance(value, Sequence) and all(isinstance(item, kind) for item in value)
 
 
 def _periodic_task(engine: Periodic) -> PeriodicTask:

@@ -26,6 +26,7 @@ from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
+from holdfast.core.restore.difference_search import DifferenceSearch, State
 from holdfast.core.restore.records import (
     COPIES,
     LEASES,
@@ -103,6 +104,7 @@ class Comparison:
             # A mount that an unreadable table may list was not necessarily removed.
             removed = self._restored_mounts.keys() - mounts.keys() if self.is_complete else set()
             mounts |= self._restored_mounts
+            enabled = {prefix: mount for prefix, mount in mounts.items() if prefix not in removed}
             await self._compare_passwords(mounts, removed)
             for change in (await self._open_changes(self._replaced)).values():
                 with self._tolerating_errors():
@@ -117,6 +119,20 @@ class Comparison:
                     await self._keep_lease(lease_id)
             await self._report_changed_removals()
             await self._keep_removals()
+            await self._keep_differences(enabled)
+
+    async def _keep_differences(self, replaced_mounts: dict[str, MountRef]) -> None:
+        search = DifferenceSearch(
+            plugins=self._plugins,
+            replaced=State(self._replaced, replaced_mounts),
+            snapshot=State(self._snapshot, self._restored_mounts),
+            now=self._now,
+            tolerating_errors=self._tolerating_errors,
+            add=self._add,
+            bytes_max=ADDED_BYTES_MAX,
+        )
+        self.writes.update(dict.fromkeys(await search.list_outdated()))
+        await search.run()
 
     @contextmanager
     def _tolerating_errors(self) -> Iterator[None]:

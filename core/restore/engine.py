@@ -15,12 +15,14 @@ from holdfast.core.leases import tombstones
 from holdfast.core.leases.engine_calls import LeaseHooks
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.synchronous import claim, revoke_now
+from holdfast.core.merge.planning import NEW_NAME
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import (
+    Boolean,
     HandlerContext,
     Operation,
     OperationSpec,
@@ -33,6 +35,8 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.side_effects import NothingDone, SideEffect
+from holdfast.core.restore.difference_repair import evaluate, listing_context, repair_difference
+from holdfast.core.restore.differences import DIFFERENCES, delete_difference
 from holdfast.core.restore.passwords import PasswordRepair
 from holdfast.core.restore.records import FOLDERS, LEASES, MOUNTS, PREFIX, Declarations, RetainedMount
 from holdfast.core.restore.report import UNCOMPARED, Action, load_finding, load_lease
@@ -42,13 +46,20 @@ from holdfast.storage.transaction import LIST_LIMIT_MAX, Transaction
 _PAGE = 200
 _BATCH_MAX = 100
 _TIMEOUT_S = 8.0
+_FOLDERS = (*FOLDERS, DIFFERENCES)
+
+_MERGE_FIELDS = {
+    "adopt_keys": Boolean("Add the later keys and versions of the selected differences.", default=False),
+    "retire_revived": Boolean("Disable or revoke what the selected differences list as revived.", default=False),
+    "recover_as": NEW_NAME,
+}
 
 
 class RepairEngine:
     """Serves `sys/restore-repair` in the root namespace, for all namespaces."""
 
     type = "restore-repair"
-    help = "The credentials that were issued, and the passwords that were rotated, after a restored snapshot."
+    help = "The credentials, passwords and keys that changed after a restored snapshot."
     sole_routes = ("", "apply", "dismiss")
 
     def __init__(
@@ -65,8 +76,10 @@ class RepairEngine:
     def paths(self) -> Sequence[PathSpec]:
         after = {"after": Text("The `next` of the previous response. Repeat until that is empty.")}
         ids = {"ids": Texts("IDs from the list, in its order.", count_max=_BATCH_MAX)}
-        read = OperationSpec(self._list, "List the findings, and the IDs of obsolete ones.", after)
-        apply = OperationSpec(self._apply, "Repair findings. Each that remains has a warning.", ids, serialize=False)
+        read = OperationSpec(self._list, "List the findings, the differences, and the IDs of obsolete ones.", after)
+        apply = OperationSpec(
+            self._apply, "Repair findings. Each that remains has a warning.", ids | _MERGE_FIELDS, serialize=False
+        )
         dismiss = OperationSpec(self._dismiss, "Delete findings, except those of leases, without repairing them.", ids)
         return (
             PathSpec("", {Operation.READ: read}, self.help, sudo=True, tree=True),
@@ -82,13 +95,21 @@ class RepairEngine:
             ids.append(UNCOMPARED)
         findings = []
         obsolete = []
+        differences = []
         async for finding_id in paced(ids):
-            if finding := await txn.unchecked(load_finding(self._plugins, txn, finding_id)):
+            folder, _, digest = finding_id.partition("/")
+            if folder == DIFFERENCES:
+                evaluation = await txn.unchecked(evaluate(self._plugins, listing_context(ctx.now), digest, txn))
+                if evaluation is not None and evaluation.plan.remaining:
+                    differences += evaluation.to_response(digest)
+                else:
+                    obsolete.append(finding_id)
+            elif finding := await txn.unchecked(load_finding(self._plugins, txn, finding_id)):
                 fields = {"path": finding.subject.path, "kind": finding.subject.kind.value, "detail": finding.detail}
                 findings.append({"id": finding_id, "action": finding.action.value, **fields})
             else:
                 obsolete.append(finding_id)
-        return Response(data={"findings": findings, "obsolete": obsolete, "next": cursor})
+        return Response(data={"findings": findings, "differences": differences, "obsolete": obsolete, "next": cursor})
 
     async def _dismiss(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
@@ -98,13 +119,19 @@ class RepairEngine:
                     "a lease or its retained settings cannot be dismissed: repair them, or force the revocation",
                     field="ids",
                 )
-            _delete(txn, finding_id)
+            folder, _, digest = finding_id.partition("/")
+            if folder == DIFFERENCES:
+                await delete_difference(txn, digest)
+            else:
+                _delete(txn, finding_id)
         return Response()
 
     async def _apply(self, ctx: HandlerContext, txn: StorageView) -> Response:
         assert isinstance(txn, Transaction)
         ids = ctx.data["ids"] or ()
         folders = {finding_id: _folder_of(finding_id, "ids") for finding_id in ids if finding_id != UNCOMPARED}
+        if ctx.data["recover_as"] and len(ids) != 1:
+            raise InvalidArgument("recover_as names one key: send only its ID", field="ids")
         await check_activated(txn)
         self._check_side_effects()
         leases = [finding_id for finding_id in ids if folders.get(finding_id) == LEASES]
@@ -112,7 +139,9 @@ class RepairEngine:
         async def finish(commit: Commit) -> Sequence[str]:
             warnings: list[str] = []
             for finding_id in ids:
-                if finding_id not in leases:
+                if folders.get(finding_id) == DIFFERENCES:
+                    warnings += await repair_difference(self._plugins, ctx, finding_id.partition("/")[2], commit)
+                elif finding_id not in leases:
                     warnings += await self._repair(ctx, finding_id, commit)
             return [*warnings, *await self._revoke(ctx, leases, commit)] if leases else warnings
 
@@ -201,7 +230,7 @@ def _delete(txn: Transaction, finding_id: str) -> None:
 
 def _folder_of(finding_id: str, field: str) -> str:
     folder, _, name = finding_id.partition("/")
-    if folder not in FOLDERS or not name or "/" in name:
+    if folder not in _FOLDERS or not name or "/" in name:
         raise InvalidArgument(f"{field} must come from the list: read sys/restore-repair", field=field)
     return folder
 
@@ -209,7 +238,7 @@ def _folder_of(finding_id: str, field: str) -> str:
 async def _page(txn: Transaction, after: str) -> list[str]:
     ids: list[str] = []
     cursor = after.partition("/")[2]
-    for folder in FOLDERS[FOLDERS.index(_folder_of(after, "after")) if after else 0 :]:
+    for folder in _FOLDERS[_FOLDERS.index(_folder_of(after, "after")) if after else 0 :]:
         if len(ids) < _PAGE:
             names = await txn.list(f"{PREFIX}/{folder}", after=cursor, limit=_PAGE - len(ids))
             ids += [f"{folder}/{name}" for name in names]

@@ -17,8 +17,10 @@ from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Operation, StorageView, records
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
-from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.names import paced, scan
 from holdfast.core.restore.comparison import record_names
+from holdfast.core.restore.difference_repair import evaluate, listing_context
+from holdfast.core.restore.differences import DIFFERENCES
 from holdfast.core.restore.records import (
     FOLDERS,
     LEASES,
@@ -82,8 +84,16 @@ def attention_checks(plugins: Declarations, txn: Transaction) -> Sequence[Record
                 await _mount_subject(txn, mount), Reason.RESTORED, detail=f"{_UNCOMPARED_DETAIL}; see {_COMMAND}"
             )
 
+    async def inspect_differences(context: AttentionContext, _view: StorageView, _name: str) -> AsyncIterator[Item]:
+        async for digest in scan(txn, f"{PREFIX}/{DIFFERENCES}"):
+            evaluation = await txn.unchecked(evaluate(plugins, listing_context(context.now), digest, txn))
+            if evaluation is not None and evaluation.plan.remaining:
+                detail = f"a restore removed later keys, or revived keys or credentials; see {_COMMAND}"
+                yield Item(Subject.singleton(Kind.KEY, "sys/restore-repair"), Reason.RESTORED, detail=detail)
+                return
+
     checks = [RecordCheck(f"{folder}/", partial(inspect, folder)) for folder in FOLDERS]
-    return [*checks, RecordCheck(UNCOMPARED, inspect_mounts)]
+    return [*checks, RecordCheck(UNCOMPARED, inspect_mounts), RecordCheck(DIFFERENCES, inspect_differences)]
 
 
 async def load_finding(plugins: Declarations, txn: Transaction, finding_id: str) -> Finding | None:

@@ -63,6 +63,7 @@ from holdfast.engines.pki.managed import renewal, upkeep
 from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER, MANAGED_CERTIFICATES
+from holdfast.engines.pki.merging import MERGE_RULES
 from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
 from holdfast.engines.pki.presentation import PRESENTATION
 from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
@@ -87,6 +88,7 @@ class PkiEngine:
     """The PKI engine. Its persistent state is in the storage view or in the nodes' HSM."""
 
     type = "pki"
+    merge_rules = MERGE_RULES
     help = "X.509 certificates: CAs, roles and revocation, compatible with Vault's PKI engine."
     presentation = PRESENTATION
     sole_routes = (

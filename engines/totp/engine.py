@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
+from holdfast.core.plugin.merging import unversioned_keys
 from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -84,6 +85,7 @@ class TotpEngine:
     """The TOTP secrets engine. All state is in the storage view."""
 
     type = "totp"
+    merge_rules = (unversioned_keys("keys/", "keys/"),)
     help = "Time-based one-time passwords (TOTP): generates codes for other services, or validates codes for your own."
     presentation = EnginePresentation(response_fields=(*masked("code url barcode"), *unmasked("valid")))
     sole_routes = ("code/{name}", "keys", "keys/{name}")

@@ -31,6 +31,7 @@ from holdfast.core.plugin.records import Record, find, save
 from holdfast.engines.transform import encode_decode as coding
 from holdfast.engines.transform import safeguards, templates, tokens
 from holdfast.engines.transform.ff1 import RADIX_MAX
+from holdfast.engines.transform.merging import MERGE_RULES
 from holdfast.engines.transform.records import (
     ALPHABETS,
     FPE,
@@ -148,6 +149,7 @@ class TransformEngine:
     """The transform secrets engine. All state is in the storage view."""
 
     type = "transform"
+    merge_rules = MERGE_RULES
     help = "Format-preserving encryption, masking and tokenization."
     presentation = EnginePresentation(
         response_fields=(

@@ -34,6 +34,7 @@ from holdfast.engines.transit import soft_delete as recovery
 from holdfast.engines.transit.attention import CHECKS
 from holdfast.engines.transit.key_rotation import rotate_due
 from holdfast.engines.transit.keyring import Key
+from holdfast.engines.transit.merging import MERGE_RULES
 from holdfast.engines.transit.name_conflicts import RENAME
 from holdfast.engines.transit.presentation import PRESENTATION
 from holdfast.engines.transit.store import DELETED, KEYS, hsm_keys
@@ -43,6 +44,7 @@ class TransitEngine:
     """The transit secrets engine. Keys are stored in the mount's storage view or in the HSM."""
 
     type = "transit"
+    merge_rules = MERGE_RULES
     help = "Encryption as a service: encryption, signatures and HMACs, compatible with Vault's transit engine."
     presentation = PRESENTATION
     period_s = 60.0

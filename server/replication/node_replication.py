@@ -24,6 +24,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.names import paced
+from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
 from holdfast.server.audit import Auditing
 from holdfast.server.config import NodeConfig
@@ -192,7 +193,12 @@ class NodeReplication(Replication):
         )
 
     def mounts(
-        self, tokens: OperationTokens, seal: SealManager, safety_copies: SafetyCopies, auditing: Auditing
+        self,
+        tokens: OperationTokens,
+        seal: SealManager,
+        safety_copies: SafetyCopies,
+        auditing: Auditing,
+        plugins: Declarations,
     ) -> Sequence[SystemMount]:
         """Return the `sys/replication` and `sys/recovery` mounts."""
         event, runtime = auditing.event, self._runtime
@@ -216,6 +222,7 @@ class NodeReplication(Replication):
             api_authority=lambda: self._api_authority,
             event=event,
             check_members=self.check_members,
+            plugins=plugins,
             inheritance=Inheritance(
                 digests=compute_digests(self._config),
                 devices=auditing.devices,

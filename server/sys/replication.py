@@ -32,6 +32,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.node_actions import OPERATION_TOKEN
 from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token
 from holdfast.server.replication.drill_promotion import DrillPromotion
@@ -144,6 +145,7 @@ class ReplicationPaths:
         event: Callable[..., None],
         check_members: Callable[[], Awaitable[int]],
         inheritance: Inheritance,
+        plugins: Declarations,
         runtime: Runtime,
     ) -> None:
         self._replication = replication
@@ -174,6 +176,8 @@ class ReplicationPaths:
             begin=lambda: Transaction(consensus, seal.barrier),
             commit=replication.reapplier.commit,
             now=runtime.now,
+            random_bytes=runtime.random_bytes,
+            plugins=plugins,
         )
         self._unsent = UnsentPaths(replication, changes, event)
         replication.transitions.find_gaps = self._gap_prefixes

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import asdict
 
 from holdfast.cluster.replication.replication import Replication
+from holdfast.core.merge.planning import NEW_NAME
 from holdfast.core.plugin import Boolean, Field, Integer, Operation, PathSpec, Response, Text
 from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.proto.errors import InvalidArgument, Unavailable
@@ -21,8 +22,9 @@ _PAGE: dict[str, Field] = {
         maximum=LISTED_MAX,
     ),
 }
-_FORCE: dict[str, Field] = {
-    "force": Boolean("Also re-apply changes that have a conflict. Requires `path`.", default=False)
+_APPLY: dict[str, Field] = {
+    "force": Boolean("Also re-apply changes that have a conflict. Requires `path`.", default=False),
+    "recover_as": NEW_NAME,
 }
 
 _NOT_COPIED = (
@@ -50,7 +52,7 @@ class UnsentPaths:
                 "List the changes that this former primary had not replicated before the failover.",
                 _PATH | _PAGE,
             ),
-            Operation.UPDATE: node_operation(self._apply, "Re-apply unsent changes at the primary.", _PATH | _FORCE),
+            Operation.UPDATE: node_operation(self._apply, "Re-apply unsent changes at the primary.", _PATH | _APPLY),
             Operation.DELETE: node_operation(self._discard, "Permanently discard all unsent changes."),
         }
         return [
@@ -86,7 +88,7 @@ class UnsentPaths:
             raise InvalidArgument("force can overwrite newer data: select the changes with `path`", field="path")
         if not self._replication.has_primary_data:
             raise Unavailable(_NOT_COPIED)
-        result = await self._changes.apply(path, force=force)
+        result = await self._changes.apply(path, force=force, recover_as=ctx.data["recover_as"])
         self._event("unsent_applied", applied=len(result.applied), skipped=result.skipped_count)
         return Response(data=asdict(result))
 

@@ -15,8 +15,13 @@ def _test(name: str) -> tuple[str, ...]:
 MUTANTS = (
     Mutant(
         "azure_mount_loses_keys_to_unsent_changes",
-        "a former primary's key version replaces a protected one",
-        Edit("server/replication/unsent/vault_objects.py", "keep_vault_objects", "not settings.azure_vault", "True"),
+        "a former primary's purge destroys a protected key",
+        Edit(
+            "engines/transit/merging.py",
+            "_repeat_destruction",
+            "(await rules(merge.serving)).purge_protection",
+            "False",
+        ),
         (f"{_UNSENT}::test_forced_change_keeps_a_protected_key_and_applies_the_rest",),
     ),
     Mutant(

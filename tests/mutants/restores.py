@@ -5,8 +5,34 @@ from mutants.mutant import Mutant
 
 _COMPARISON = "core/restore/comparison.py"
 _TEST = "tests/unit/core/restore/test_restore_repair.py::test_"
+_LEDGER = "tests/simulation/test_ledger_simulation.py::test_seed_keeps_the_ledger"
 
 MUTANTS = (
+    Mutant(
+        "unsent_keys_are_copied",
+        "a forced change overwrites a key version with which the new primary has encrypted",
+        Edit(
+            "server/replication/unsent/catalog.py",
+            "Catalog._of_mount",
+            "hooks.merge_rules",
+            '() if self._mount_type(name) == "transit" else hooks.merge_rules',
+        ),
+        (
+            "tests/unit/core/merge/test_merge_after_failover.py::test_rotation_between_two_batches_is_not_overwritten",
+            _LEDGER,
+        ),
+    ),
+    Mutant(
+        "repair_sets_the_newer_password",
+        "the repair sets a password that an administrator has replaced in the database",
+        Edit(
+            "core/plugin/helpers/credentials/static_roles.py",
+            "StaticRoles._test_login",
+            "self._log_in(self._adapt(ctx, await self._system(view, role)), role, until)",
+            "self._set(self._adapt(ctx, await self._system(view, role)), role, role.password, until, again=ctx.now)",
+        ),
+        (_LEDGER,),
+    ),
     Mutant(
         "restore_forgets_unfinished_removals",
         "a secondary can never revoke the credentials of a mount that was enabled and disabled after the snapshot",

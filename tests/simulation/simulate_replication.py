@@ -29,6 +29,7 @@ SCENARIOS = {
     "faults": "replication_sim.run",
     "mistakes": "replication_sim.mistakes.run",
     "clocks": "clock_sim.run",
+    "ledger": "ledger_sim.run",
     "races": "races.run",
     "stalls": "stall_simulation",
     "credentials": "credentials_sim.run",

@@ -35,6 +35,7 @@ PARTS = {
     "simulate-mistakes": "make simulate-mistakes",
     "simulate-clocks": "make simulate-clocks",
     "simulate-races": "make simulate-races",
+    "simulate-ledger": "make simulate-ledger",
     "simulate-credentials": "make simulate-credentials",
     "random-migrations": "make random-migrations",
     "compare-histories": "make compare-histories",

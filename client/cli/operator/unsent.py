@@ -78,23 +78,26 @@ def read(app: App, path: str) -> None:
 @unsent.command(context_settings=SETTINGS)
 @click.argument("path", default="")
 @click.option("--force", is_flag=True, help="Also re-apply changes that have a conflict. Requires PATH.")
+@click.option("--recover-as", default="", metavar="NAME", help="Store the colliding key at PATH under this name.")
 @yes_option
 @pass_app
-def apply(app: App, path: str, force: bool, yes: bool) -> None:  # noqa: FBT001
+def apply(app: App, path: str, force: bool, yes: bool, recover_as: str = "") -> None:  # noqa: FBT001
     """Re-apply unsent changes at the primary.
 
     PATH limits the changes to those at or below it. Changes that have a conflict are skipped and listed, and the
-    exit code is then 2.
+    exit code is then 2. No flag overwrites a key: where both clusters created the same version, the primary's stays, and
+    -recover-as stores the other key, disabled.
 
     \b
     Examples:
       holdfast operator replication unsent apply
       holdfast operator replication unsent apply -force secret/myapp/db
+      holdfast operator replication unsent apply -recover-as=orders-london transit/keys/orders
     """
     app.confirm("The unsent changes, including deletions and revocations, take effect at the primary.", yes=yes)
     applied: list[Mapping[str, Any]] = []
     while True:
-        result = app.write(_UNSENT, {"path": path, "force": force})
+        result = app.write(_UNSENT, {"path": path, "force": force} | ({"recover_as": recover_as} if recover_as else {}))
         applied += result["applied"]
         if not result["more"]:
             break

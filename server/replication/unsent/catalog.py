@@ -4,27 +4,29 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
-from datetime import datetime
 from functools import partial
 
 from holdfast.core.background.garbage_collection import scopes_after
+from holdfast.core.identity.oidc.merging import NAMED_KEYS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
 from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Mount, MountTable
+from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
+from holdfast.core.plugin.merging import MergeContext
 from holdfast.core.plugin.names import paced
+from holdfast.core.restore.records import Declarations, MountRef
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.engines.kv.deadlines import DEADLINES
-from holdfast.server.replication.unsent import credentials, revocations, tables
+from holdfast.server.replication.unsent import credentials, tables
 from holdfast.server.replication.unsent.azure_vault import keep_vault_settings
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
+from holdfast.server.replication.unsent.merging import MergedArea
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
-from holdfast.server.replication.unsent.vault_objects import keep_vault_objects
 from holdfast.storage.transaction import Transaction
 
 Planner = Callable[[Transaction], Awaitable[Plan | None]]
@@ -36,9 +38,11 @@ _AREA = re.compile(r"((?:shared|local)/(?:ns/([^/]+)/)?(?:core/)?(mount/[^/]+|[^
 class Catalog:
     """The unreplicated changes that this cluster retained when another was promoted. Create it with `load`."""
 
-    def __init__(self, retained: Retained, now: datetime) -> None:
+    def __init__(self, retained: Retained, plugins: Declarations, context: MergeContext) -> None:
         self._retained = retained
-        self._now = now
+        self._plugins = plugins
+        self._context = context
+        self._now = context.now
         self._scopes: dict[str, Scope] = {}
         self._namespaces: Namespaces | None = None
         self._present_tables: dict[str, MountTable] = {}
@@ -47,13 +51,13 @@ class Catalog:
         self._areas: dict[tuple[str, str, str], list[str]] = defaultdict(list)
 
     @classmethod
-    async def load(cls, retained: Retained, txn: Transaction, now: datetime) -> Catalog:
+    async def load(cls, retained: Retained, txn: Transaction, plugins: Declarations, context: MergeContext) -> Catalog:
         """Group the unreplicated records that a failover left behind, and find their API paths.
 
         Paths come from the current mount and namespace tables, or else from the tables that were saved with the
         records.
         """
-        catalog = cls(retained, now)
+        catalog = cls(retained, plugins, context)
         await catalog._load_tables(txn)
         for path in retained.entries:
             if (match := _AREA.fullmatch(path)) is not None and not is_tombstone(path):
@@ -97,7 +101,9 @@ class Catalog:
         for (area, namespace, name), paths in self._areas.items():
             scope = self._scope(namespace)
             if name.startswith("mount/"):
-                found += self._of_mount(area, scope, name, paths)
+                found += [change async for change in self._of_mount(area, scope, name, paths, txn)]
+            elif name == "identity":
+                found += [change async for change in self._of_identity(area, scope, paths, txn)]
             elif name == "token":
                 found += await self._of_tokens(area, scope, paths, txn)
             elif name == "lease":
@@ -161,11 +167,13 @@ class Catalog:
         for secret_name in (path.removeprefix(META) for path in paths if path.startswith(META)):
             yield mount_path + secret_name, RetainedSecret(self._retained, f"{area}/", secret_name)
 
-    def _of_mount(self, area: str, scope: Scope, name: str, paths: list[str]) -> Iterator[Change]:
+    async def _of_mount(
+        self, area: str, scope: Scope, name: str, paths: list[str], txn: Transaction
+    ) -> AsyncIterator[Change]:
         """Group a mount's unreplicated records into changes that can be re-applied independently.
 
-        Each KV secret is one change. All other records form a single change, because only the engine knows how they
-        relate.
+        Each KV secret, and each object of a merge rule, is one change. All other records form a single change, because
+        only the engine knows how they relate.
         """
         uuid = name.removeprefix("mount/")
         if self._is_kv(name):
@@ -177,12 +185,22 @@ class Catalog:
                 yield self._change(api_path, "secret", partial(self._plan_secret, scope, uuid, secret))
             deleted = {path for path in paths if self._retained.entries[f"{area}/{path}"].ciphertext is None}
             paths = [path for path in paths if not belongs_to_a_secret(path, owners, deleted=path in deleted)]
-        if paths:
-            planner = self._records(area, paths)
-            if self._mount_type(name) == "pki":
-                planner = partial(revocations.plan_pki, self._retained, f"{area}/", paths)
-            plan = partial(self._plan_engine, scope, uuid, planner)
-            yield self._change(self._mount_path(scope, name), "engine", plan)
+        mount_path = self._mount_path(scope, name)
+        kind = self._mounts[uuid][1].kind if uuid in self._mounts else Kind.SECRET
+        hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
+        merged = MergedArea(self._retained, area, paths, hooks.merge_rules, self._context)
+        yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged.plan_other_records))
+        async for rule, changed in merged.split(txn):
+            plan = partial(self._plan_engine, scope, uuid, partial(merged.plan_object, rule, changed))
+            yield self._change(mount_path + changed.path, rule.kind, plan)
+
+    async def _of_identity(self, area: str, scope: Scope, paths: list[str], txn: Transaction) -> AsyncIterator[Change]:
+        base = f"{scope.path}identity/"
+        merged = MergedArea(self._retained, area, paths, (NAMED_KEYS,), self._context)
+        yield self._change(base, "identity", partial(self._plan_in_namespace, scope, merged.plan_other_records))
+        async for rule, changed in merged.split(txn):
+            plan = partial(self._plan_in_namespace, scope, partial(merged.plan_object, rule, changed))
+            yield self._change(base + changed.path, rule.kind, plan)
 
     async def _plan_secret(self, scope: Scope, uuid: str, secret: RetainedSecret, txn: Transaction) -> Plan | None:
         mount = await _present_mount(txn, scope, uuid)
@@ -194,8 +212,6 @@ class Catalog:
         plan = await planner(txn)
         if mount is not None and plan is not None:
             plan = await keep_vault_settings(plan, txn, scope, mount)
-        if mount is not None and plan is not None:
-            plan = await keep_vault_objects(plan, txn, scope, mount, self._now)
         return _require(plan, "mount", present=mount is not None)
 
     async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:
@@ -260,7 +276,6 @@ class Catalog:
 _CORE_AREAS: Mapping[str, tuple[str, str]] = {
     "policy": ("policy", "sys/policies/acl/{path}"),
     "password-policy": ("policy", "sys/policies/password/{path}"),
-    "identity": ("identity", "identity/"),
     "access-keys": ("system", "auth/token/access-key/"),
     "namespace": ("system", "sys/namespaces/{first}"),
     "cubbyhole": ("system", "cubbyhole/{first}"),
@@ -277,4 +292,5 @@ async def _present_mount(txn: Transaction, scope: Scope, uuid: str) -> Mount | N
 def _require(plan: Plan | None, container: str, *, present: bool) -> Plan | None:
     if plan is not None and not present:
         plan.blocked = f"its {container} is missing at the primary: re-apply that first"
+        plan.pages = None
     return plan

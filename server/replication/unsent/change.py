@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
+from holdfast.core.merge.planning import Page
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
 
@@ -28,6 +29,7 @@ class Plan:
     writes: values by storage path, None to delete, in an order that is safe to split into several batches.
     edit: further writes, made through the transaction.
     records: the records of a change that has several, for display.
+    pages: for a merge, the writes of the permitted steps, which apply despite `conflict` and `blocked`.
     """
 
     action: Action
@@ -36,6 +38,7 @@ class Plan:
     writes: dict[str, bytes | None] = field(default_factory=dict, repr=False)
     edit: Callable[[Transaction], Awaitable[None]] | None = None
     records: Mapping[str, Action] = field(default_factory=dict)
+    pages: Sequence[Page] | None = None
 
     def put(self, path: str, value: bytes) -> None:
         """Add a write to the plan for re-applying an unreplicated change."""

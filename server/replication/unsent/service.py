@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
-from datetime import datetime
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
 from itertools import islice
 from typing import Any
 
@@ -13,8 +14,10 @@ from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
+from holdfast.core.plugin.merging import MergeContext, Step
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import Conflict, NotFound
+from holdfast.core.restore.records import Declarations
+from holdfast.proto.errors import Conflict, InvalidArgument, NotFound
 from holdfast.server.replication.unsent.catalog import Catalog
 from holdfast.server.replication.unsent.change import Change, Plan
 from holdfast.server.replication.unsent.retained import open_retained
@@ -74,7 +77,11 @@ class UnsentChanges:
         begin: Callable[[], Transaction],
         commit: Callable[[Batch], Awaitable[bool]],
         now: Callable[[], datetime],
+        random_bytes: Callable[[int], bytes],
+        plugins: Declarations,
     ) -> None:
+        self._random_bytes = random_bytes
+        self._plugins = plugins
         self._parts = parts
         self._open_keyring = open_keyring
         self._begin = begin
@@ -126,14 +133,18 @@ class UnsentChanges:
                         return secret.read()
         raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
 
-    async def apply(self, path: str = "", *, force: bool = False) -> ApplyResult:
+    async def apply(self, path: str = "", *, force: bool = False, recover_as: str = "") -> ApplyResult:
         """Re-apply the unreplicated changes at or below a path. Idempotent.
 
         force: also re-apply those that may undo a change at the new primary.
+        recover_as: the new name of the colliding key at the path.
         """
         result = ApplyResult()
-        async with self._catalogs() as catalogs:
-            changes, position = await self._select(catalogs, path), 0
+        async with self._catalogs((Step.RETIRE, Step.CONFIGURE) if force else (), recover_as) as catalogs:
+            changes = await self._select(catalogs, path)
+            if recover_as and {change.path for change in changes} != {path.strip("/")}:
+                raise InvalidArgument("recover_as names one key: set `path` to its path in the list", field="path")
+            position = 0
             while position < len(changes) and len(result.applied) < APPLIED_MAX:
                 for _ in range(ATTEMPTS):
                     if done := await self._apply_batch(changes[position : position + BATCH_CHANGES], result, force):
@@ -159,7 +170,16 @@ class UnsentChanges:
         for change in changes:
             await throttle(handled + 1)
             plan = await change.plan(txn)
-            if plan is not None and (plan.blocked or (plan.conflict and not force)):
+            if plan is not None and plan.pages:
+                if txn.writes:
+                    break
+                if not await self._commit_merge(plan, txn):
+                    return 0
+                txn = self._begin()
+                result.applied.append(_describe(change, replace(plan, conflict="", blocked="")))
+                if plan.blocked or plan.conflict:
+                    skipped.append(_describe(change, plan))
+            elif plan is not None and (plan.blocked or (plan.conflict and not force)):
                 skipped.append(_describe(change, plan))
             elif plan is not None:
                 pages = _paginate(plan)
@@ -182,6 +202,14 @@ class UnsentChanges:
         result.skipped_count += len(skipped)
         return handled
 
+    async def _commit_merge(self, plan: Plan, txn: Transaction) -> bool:
+        """Commit the pages of a merge, the first in the transaction that planned it. Return False if it is outdated."""
+        for page in plan.pages or ():
+            if not await page.write(txn) or (txn.writes and not await self._commit(txn.batch())):
+                return False
+            txn = self._begin()
+        return True
+
     async def _commit_pages(self, pages: Sequence[dict[str, bytes | None]], planned: Transaction) -> bool:
         """Commit a change that is too large for one batch, unless its records have changed since it was planned."""
         for page in pages:
@@ -200,9 +228,21 @@ class UnsentChanges:
         return [change for change in changes if f"{change.path}/".startswith(prefix)]
 
     @asynccontextmanager
-    async def _catalogs(self) -> AsyncIterator[list[Catalog]]:
+    async def _catalogs(self, forced: Collection[Step] = (), new_name: str = "") -> AsyncIterator[list[Catalog]]:
         async with open_retained(self._parts(), self._open_keyring) as forks:
-            yield [await Catalog.load(retained, self._begin(), self._now()) for retained in forks]
+            catalogs = []
+            for retained in forks:
+                context = MergeContext(
+                    now=self._now(),
+                    random_bytes=self._random_bytes,
+                    generate=asyncio.to_thread,
+                    forked=datetime.fromtimestamp(retained.fork.at_ms / 1000, UTC),
+                    after_restore=False,
+                    permitted={Step.ADOPT, *forced, *([Step.RECOVER] if new_name else [])},
+                    new_name=new_name,
+                )
+                catalogs.append(await Catalog.load(retained, self._begin(), self._plugins, context))
+            yield catalogs
 
 
 def _describe(change: Change, plan: Plan) -> dict[str, Any]:

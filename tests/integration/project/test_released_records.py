@@ -31,7 +31,9 @@ GATED: dict[str, str] = {
 }
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
-SEPARATE: dict[str, str] = {}
+SEPARATE: dict[str, str] = {
+    "core.restore.differences:Difference": "local/restore/difference/, which the release does not list",
+}
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {

@@ -8,12 +8,10 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from support.core_node import CoreNode, run_due_work
+from support.failover import Failover
 from support.feature_levels import set_level
 from support.node.attention import build_indexes, index_builder, indexed_names
 
-from holdfast.cluster.raft.consensus import Applied
-from holdfast.cluster.replication.deletions import Deletion
-from holdfast.cluster.replication.epochs import Fork
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases
 from holdfast.core.leases.empty_folders import EmptyFolders
@@ -22,72 +20,13 @@ from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.tokens.store import Cleanup
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.kv.restore.erasures import may_be_erased
-from holdfast.engines.pki import PkiEngine
-from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import NotFound, Unauthenticated
-from holdfast.server.replication.gaps import find_gaps
-from holdfast.server.replication.unsent.service import UnsentChanges
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import FeatureLevel
-from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
-ROOT_KEY = bytes(32)
 KV2 = {"type": "kv", "options": {"version": "2"}}
 POLICY = {"policy": 'path "secret/*" { capabilities = ["read"] }'}
-
-
-class Failover:
-    """An old primary, `london`, and the cluster that `promote` creates from its state, `paris`."""
-
-    def __init__(self, london: CoreNode) -> None:
-        self.london = london
-        self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
-        self.paris = CoreNode(keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=[TransitEngine(), PkiEngine()])
-
-    @classmethod
-    async def start(cls) -> Failover:
-        return cls(await CoreNode(engines=[TransitEngine(), PkiEngine()]).bootstrap())
-
-    async def promote(self, *, without: tuple[bytes, ...] = ()) -> None:
-        """Every record of paris gets a later revision, as after the re-encryption that follows a promotion."""
-        london, paris = self.london, self.paris
-        after = paris.consensus.applied_index = london.consensus.applied_index
-        self.before = set(london.consensus.records)
-        for key, record in london.consensus.records.items():
-            if not key.startswith(without):
-                await self.commit(Batch(puts=(Put(key, record.value),)))
-        self.gaps = await find_gaps(paris.consensus, paris.barrier)
-        now_ms = int(london.time + 1) * 1000
-        self.fork = Fork("paris", after, self.gaps.prefixes if without else (), now_ms, now_ms)
-        paris.token, paris.time, london.time = london.token, london.time + 20, london.time + 10
-
-    async def commit(self, batch: Batch) -> bool:
-        return isinstance(await self.paris.consensus.propose(batch, timeout_s=1), Applied)
-
-    def parts(self) -> list[UnsentPart]:
-        """One part for each record, so that related records are never in the same part."""
-        records, fork = self.london.consensus.records, self.fork
-        parts = [
-            UnsentPart("london", 0, self.keyring, ((key, record.revision.to_bytes(8, "big") + record.value),), (), fork)
-            for key, record in records.items()
-            if record.revision > fork.after or key.startswith(fork.gaps)
-        ]
-        deletions = tuple(Deletion(key, fork.after + 1) for key in self.before - records.keys())
-        return [*parts, UnsentPart("london", 0, self.keyring, (), deletions, fork)]
-
-    @property
-    def unsent(self) -> UnsentChanges:
-        return UnsentChanges(
-            parts=self.parts,
-            open_keyring=lambda stored: Keyring.unwrap(stored, ROOT_KEY),
-            begin=lambda: Transaction(self.paris.consensus, self.paris.barrier),
-            commit=self.commit,
-            now=self.paris.runtime.now,
-        )
-
-    async def listed(self) -> dict[str, str]:
-        return {one["path"]: f"{one['action']} {one['status']}" for one in (await self.unsent.list_changes()).changes}
 
 
 async def put(node: CoreNode, path: str, value: str) -> None:
@@ -130,7 +69,7 @@ async def test_writes_deletions_and_revocations_are_listed_and_reapplied() -> No
         ("secret/gone", "delete pending"),
         ("secret/updated", "write pending"),
         ("v1/x", "write pending"),
-        ("transit/", "write pending"),
+        ("transit/keys/orders", "write pending"),
         ("sys/policies/acl/reader", "write pending"),
         ("sys/namespaces/team", "write pending"),
         ("team/kv/x", "write blocked"),
@@ -666,9 +605,12 @@ async def test_forced_change_keeps_a_protected_key_and_applies_the_rest(engine: 
     version = await paris.ask("read", f"{live}/{name}/latest")
     await sites.unsent.apply(f"{engine}/", force=True)
     assert await paris.ask("read", f"{live}/{name}/latest") == version
-    assert sum(paris.consensus.records[key] != record for key, record in before.items()) <= 1  # the mount table
     await paris.ask("read", f"{live}/other/1")
-    assert (await sites.listed())[f"{engine}/"].endswith("blocked")
+    if change == "outdated":
+        assert not (await paris.ask("read", f"{live}/x/1"))["enabled"]
+        return
+    assert sum(paris.consensus.records[key] != record for key, record in before.items()) <= 1  # the mount table
+    assert list((await sites.listed()).values()) == ["write blocked"]
 
 
 @pytest.mark.parametrize("engine", VAULT_OBJECTS)
@@ -704,7 +646,8 @@ async def test_key_that_is_both_live_and_deleted_keeps_its_material(repair: tupl
     sites = await failover_with_object("transit")
     await sites.london.ask("update", "transit/keys/x/rotate")
     await sites.paris.ask("delete", "transit/versions/x")
-    await sites.unsent.apply()
+    copied = [Put(key, record[8:]) for part in sites.parts() for key, record in part.records]
+    await sites.commit(Batch(puts=tuple(copied)))  # as earlier releases re-applied it
     await sites.paris.ask(*repair)
     for version in (1, 2):
         request = "update", "transit/hmac/x", {"input": "aGk=", "key_version": version}

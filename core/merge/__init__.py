@@ -1,0 +1,1 @@
+"""Merges the keys of another history, after a failover or a restore."""

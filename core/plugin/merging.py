@@ -1,0 +1,206 @@
+"""Lets a plugin declare how its keys are merged with those of another history. See `core/merge/DESIGN.md`.
+
+A plugin declares `merge_rules`. `unsent apply` and `snapshot repair` run the same rules, and permit different steps.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import defaultdict
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+
+from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.generation import Generate
+from holdfast.core.plugin.names import paced, scan
+
+Records = Mapping[str, bytes | None]
+"""Records by their path in a mount. None is an explicit deletion."""
+
+LOCAL = "~local/"
+"""Begins the paths of a mount's `local_storage`."""
+
+
+class Step(enum.StrEnum):
+    """What a merge can do. No step replaces key material."""
+
+    ADOPT = enum.auto()
+    """Add a key or versions that only the other history has."""
+    RECOVER = enum.auto()
+    """Store the other history's key disabled and under a new name, because it collides with the serving one."""
+    RETIRE = enum.auto()
+    """Repeat a deletion, revocation or restriction. After a restore, a key is disabled instead of deleted."""
+    CONFIGURE = enum.auto()
+    """Take the other history's settings. Never after a restore."""
+    MANUAL = enum.auto()
+    """Never permitted: the operator must act."""
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class Histories:
+    """A mount in two histories."""
+
+    serving: StorageView
+    other: StorageView
+    """`changed` on top of the serving state. A shared record is missing if the serving history has deleted it."""
+    changed: Records
+
+    def is_deleted(self, path: str) -> bool:
+        """Return whether the other history deleted a record."""
+        return path in self.changed and self.changed[path] is None
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class MergeContext:
+    """What the command knows and permits."""
+
+    now: datetime
+    random_bytes: Callable[[int], bytes]
+    generate: Generate
+    forked: datetime
+    """The time of the promotion or the restore. The other history knows nothing that the serving one created since."""
+    after_restore: bool
+    permitted: Collection[Step] = ()
+    completed: Collection[Step] = ()
+    """The steps of earlier runs. They are not repeated, even if their effect was undone since."""
+    new_name: str = ""
+    """The name for `Step.RECOVER`."""
+    caller: str = ""
+    """The hash of the operator's token."""
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class Merge(Histories):
+    """The merge of one object. A rule proposes each step, and writes to `serving` only if that is permitted."""
+
+    name: str
+    context: MergeContext
+    proposed: list[tuple[Step, str]] = field(default_factory=list)
+
+    def propose(self, step: Step, detail: str) -> bool:
+        """Report a step to the operator, and return whether to take it. `detail` must not contain secrets."""
+        completed = self.context.completed
+        if step in completed or (step is Step.ADOPT and Step.RECOVER in completed):
+            return False
+        if step is Step.CONFIGURE and self.context.after_restore:
+            return False
+        self.proposed.append((step, detail))
+        return step in self.context.permitted
+
+    def report_deleted_by_serving(self) -> None:
+        """Report that nothing is merged, because the serving history deleted the object."""
+        if not self.context.after_restore:
+            self.propose(Step.MANUAL, "the primary has deleted it, so it stays deleted")
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class ChangedObject:
+    """An object that differs between two histories."""
+
+    name: str
+    path: str
+    """Its API path, relative to the mount."""
+    records: Records
+    """Becomes `Merge.changed`. A restore keeps nothing else of the replaced state."""
+
+
+Split = Callable[[Histories], AsyncIterator[ChangedObject]]
+
+
+@dataclass(frozen=True, kw_only=True)
+class MergeRule:
+    """How one kind of object is merged."""
+
+    kind: str
+    """Such as "key". It is shown to operators."""
+    owned: tuple[str, ...]
+    """The records, and the folders with a final "/", that only this rule merges. The first identifies the rule."""
+    split: Split
+    """Groups the changes of those records into objects."""
+    merge: Callable[[Merge], Awaitable[None]]
+    bulk: tuple[str, ...] = ()
+    """The folders whose records may take several batches. They are added before the others, and deleted after them."""
+    protects: Callable[[Histories, str], Awaitable[bool]] | None = None
+    """Returns whether a record that the rule does not own must not be copied either."""
+    retires_unforced: bool = False
+    """Whether `Step.RETIRE` cannot undo a change of the serving history."""
+    after_failover: bool = True
+    after_restore: bool = True
+
+    def owns(self, path: str) -> bool:
+        """Return whether a record is among `owned`."""
+        return any(path.startswith(owned) if owned.endswith("/") else path == owned for owned in self.owned)
+
+
+def split_by_name(api_folder: str, *folders: str) -> Split:
+    """Return a `split` for folders in which the first segment is an object's name."""
+
+    async def split(histories: Histories) -> AsyncIterator[ChangedObject]:
+        for name, records in (await group_records(histories.changed, folders)).items():
+            yield ChangedObject(name=name, path=api_folder + name, records=records)
+
+    return split
+
+
+async def group_records(changed: Records, folders: Collection[str]) -> dict[str, dict[str, bytes | None]]:
+    """Group the records in some folders by the segment that follows the folder."""
+    groups: dict[str, dict[str, bytes | None]] = defaultdict(dict)
+    async for path, record in paced(changed.items()):
+        for folder in folders:
+            if path.startswith(folder):
+                groups[path.removeprefix(folder).partition("/")[0]][path] = record
+    return groups
+
+
+async def group_with_ids(
+    histories: Histories,
+    *,
+    by_name: Collection[str],
+    by_id: Collection[str],
+    load_ids: Callable[[StorageView, str], Awaitable[Collection[str]]],
+) -> dict[str, dict[str, bytes | None]]:
+    """Group records by an object's name, including those that are stored under its ID."""
+    groups = await group_records(histories.changed, by_name)
+    unassigned = await group_records(histories.changed, by_id)
+
+    async def assign(view: StorageView, name: str) -> None:
+        for object_id in await load_ids(view, name):
+            if object_id in unassigned:
+                groups[name] |= unassigned.pop(object_id)
+
+    async for name in paced(list(groups)):
+        await assign(histories.other, name)
+        await assign(histories.serving, name)
+    for folder in by_name:
+        async for name in scan(histories.serving, folder.removesuffix("/")):
+            if not unassigned:
+                break
+            await assign(histories.serving, name)
+    return groups
+
+
+def unversioned_keys(stored_at: str, api_path: str) -> MergeRule:
+    """Return the rule for a key, or a folder of keys, with one record each and no disabled state."""
+
+    async def split(histories: Histories) -> AsyncIterator[ChangedObject]:
+        for path, record in histories.changed.items():
+            yield ChangedObject(name=path, path=api_path + path.removeprefix(stored_at), records={path: record})
+
+    return MergeRule(kind="key", owned=(stored_at,), split=split, merge=_merge_unversioned)
+
+
+async def _merge_unversioned(merge: Merge) -> None:
+    serving = await merge.serving.get(merge.name)
+    other = merge.changed[merge.name]
+    if other == serving:
+        return
+    if other is None and merge.context.after_restore:
+        merge.propose(Step.MANUAL, "it was deleted, and cannot be disabled: delete it again if it must not be used")
+    elif other is None:
+        if merge.propose(Step.RETIRE, "it was deleted, but the primary may have replaced it"):
+            merge.serving.delete(merge.name)
+    elif serving is not None:
+        merge.propose(Step.MANUAL, "each history has its own: the other is added only once the serving one is deleted")
+    elif merge.propose(Step.ADOPT, "it was created"):
+        merge.serving.put(merge.name, other)

@@ -1,0 +1,11 @@
+"""Merges a PKI mount's revocations, issuers and managed certificates with those of another history.
+
+See `core/merge/DESIGN.md`.
+"""
+
+from holdfast.core.plugin.merging import unversioned_keys
+from holdfast.engines.pki.merging.issuers import ISSUERS
+from holdfast.engines.pki.merging.managed import MANAGED_CERTIFICATES
+from holdfast.engines.pki.merging.revocations import REVOCATIONS
+
+MERGE_RULES = (REVOCATIONS, ISSUERS, MANAGED_CERTIFICATES, unversioned_keys("backup-key", "managed/backup"))

@@ -1,0 +1,168 @@
+"""Merges the transformations of two histories, each with its key and its tokens (`core/merge/DESIGN.md`).
+
+A transformation is disabled by emptying its `allowed_roles`. Decoding depends on its template and alphabet, so those
+are never overwritten either.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator
+from dataclasses import replace as replace_fields
+
+import msgspec
+from msgspec.structs import replace
+
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.helpers.due_index import DUE, due_at
+from holdfast.core.plugin.merging import (
+    ChangedObject,
+    Histories,
+    Merge,
+    MergeRule,
+    Step,
+    group_records,
+    unversioned_keys,
+)
+from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.records import decoded, find, save
+from holdfast.engines.transform import tokens
+from holdfast.engines.transform.records import MASKING, TOKENIZATION, Alphabet, Template, Transformation
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition
+
+_FOLDERS = ("transformation/", "key/", "token/")
+_BULK = ("token/", "value/", f"{DUE}/")
+_SETTINGS = ("allowed_roles", "deletion_allowed", "max_ttl")
+
+
+async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
+    for name, changed in (await group_records(histories.changed, _FOLDERS)).items():
+        other = await find(histories.other, f"transformation/{name}", Transformation)
+        paths = [f"transformation/{name}"] if changed.get(f"key/{name}") else []
+        if (
+            other
+            and other.template
+            and (template := await find(histories.other, f"template/{other.template}", Template))
+        ):
+            paths += [f"template/{other.template}", f"alphabet/{template.alphabet}"]
+        needed = {path: record for path in paths if (record := await histories.other.get(path))}
+        yield ChangedObject(name=name, path=f"transformation/{name}", records=changed | needed)
+
+
+async def _merge(merge: Merge) -> None:
+    path = f"transformation/{merge.name}"
+    serving = await find(merge.serving, path, Transformation)
+    other = await find(merge.other, path, Transformation)
+    other_key = await merge.other.get(f"key/{merge.name}")
+    if other is None:
+        if serving is not None:
+            _repeat_deletion(merge, serving)
+    elif other_key is None and other.type != MASKING:
+        merge.report_deleted_by_serving()
+    elif serving is None:
+        if merge.propose(Step.ADOPT, "the transformation was created"):
+            await _add(merge, merge.name, other, other_key)
+    elif other_key == await merge.serving.get(f"key/{merge.name}"):
+        await _merge_tokens(merge)
+        settings = {name: getattr(other, name) for name in _SETTINGS}
+        configured = other if other.type == MASKING == serving.type else replace(serving, **settings)
+        if configured != serving and merge.propose(Step.CONFIGURE, "the primary's settings differ, and may be newer"):
+            save(merge.serving, path, configured)
+        elif serving.allowed_roles and not other.allowed_roles and merge.propose(Step.RETIRE, "it was disabled"):
+            save(merge.serving, path, replace(serving, allowed_roles=()))
+    elif merge.propose(Step.RECOVER, "each history has its own key with this name"):
+        disabled = replace(
+            other,
+            allowed_roles=(),
+            deletion_allowed=serving.deletion_allowed and other.deletion_allowed,
+            max_ttl=min(filter(None, (serving.max_ttl, other.max_ttl)), default=0),
+        )
+        await _add(merge, merge.context.new_name, disabled, other_key)
+
+
+def _repeat_deletion(merge: Merge, serving: Transformation) -> None:
+    path = f"transformation/{merge.name}"
+    if merge.context.after_restore:
+        if serving.allowed_roles and merge.propose(Step.RETIRE, "the transformation was deleted"):
+            save(merge.serving, path, replace(serving, allowed_roles=()))
+    elif merge.propose(Step.RETIRE, "it was deleted, which destroys the key that the primary has under this name"):
+        merge.serving.delete(path)
+        merge.serving.delete(f"key/{merge.name}")
+        if serving.type == TOKENIZATION:
+            merge.serving.put(f"gone/{merge.name}", b"")
+
+
+async def _add(merge: Merge, name: str, transformation: Transformation, key: bytes | None) -> None:
+    view = merge.serving
+    if await view.get(f"transformation/{name}") is not None:
+        raise AlreadyExists("a transformation already has the new name: choose another one")
+    if await view.get(f"gone/{name}") is not None:
+        raise FailedPrecondition("the tokens of a deleted transformation are still being removed: retry in a minute")
+    if template := decoded(Template, merge.changed.get(f"template/{transformation.template}")):
+        if alphabet := decoded(Alphabet, merge.changed.get(f"alphabet/{template.alphabet}")):
+            template = replace(template, alphabet=await _add_format(view, "alphabet", template.alphabet, alphabet))
+        template_name = await _add_format(view, "template", transformation.template, template)
+        transformation = replace(transformation, template=template_name)
+    save(view, f"transformation/{name}", transformation)
+    if key is not None:
+        view.put(f"key/{name}", key)
+    async for mark, token in _changed_tokens(merge):
+        if _is_valid(merge, token):
+            assert token is not None
+            _add_token(view, name, mark, token)
+
+
+async def _add_format(view: StorageView, folder: str, name: str, record: Alphabet | Template) -> str:
+    """Store a template or an alphabet, with a suffix if another has its name. Return the name."""
+    if await find(view, f"{folder}/{name}", type(record)) not in (None, record):
+        name = f"{name}-{hashlib.sha256(msgspec.msgpack.encode(record)).hexdigest()[:12]}"
+    save(view, f"{folder}/{name}", record)
+    return name
+
+
+async def _changed_tokens(merge: Merge) -> AsyncIterator[tuple[str, tokens.Token | None]]:
+    async for path, record in paced(merge.changed.items()):
+        if path.startswith("token/"):
+            yield path.rpartition("/")[2], decoded(tokens.Token, record)
+
+
+def _is_valid(merge: Merge, token: tokens.Token | None) -> bool:
+    return token is not None and not 0 < token.expires <= merge.context.now.timestamp()
+
+
+async def _merge_tokens(merge: Merge) -> None:
+    later = {}
+    revived = []
+    async for mark, token in _changed_tokens(merge):
+        serving = await find(merge.serving, f"token/{merge.name}/{mark}", tokens.Token)
+        if token is None and _is_valid(merge, serving):
+            revived.append(mark)
+        elif token is not None and serving is None and _is_valid(merge, token):
+            later[mark] = token
+    if later and merge.propose(Step.ADOPT, f"tokens were created ({len(later):,})"):
+        async for mark, token in paced(later.items()):
+            _add_token(merge.serving, merge.name, mark, token)
+    if revived and merge.propose(Step.RETIRE, f"tokens were deleted ({len(revived):,})"):
+        async for mark in paced(revived):
+            await tokens.remove(merge.serving, merge.name, mark)
+
+
+def _add_token(view: StorageView, name: str, mark: str, token: tokens.Token) -> None:
+    """The token comes last, so that an interrupted merge repeats its index entries."""
+    view.put(f"value/{name}/{token.mark}/{mark}", str(token.expires).encode())
+    if token.expires:
+        view.put(due_at(token.expires, "token", f"{name}/{mark}"), b"1")
+    save(view, f"token/{name}/{mark}", token)
+
+
+async def _is_index(_histories: Histories, path: str) -> bool:
+    return path.startswith((*_BULK, "gone/"))
+
+
+MERGE_RULES = (
+    MergeRule(kind="key", owned=_FOLDERS, bulk=_BULK, split=_split, merge=_merge, protects=_is_index),
+    *(
+        replace_fields(unversioned_keys(f"{kind}/", f"{kind}/"), kind=kind, after_restore=False)
+        for kind in ("alphabet", "template")
+    ),
+)
