@@ -192,6 +192,13 @@ def test_documented_values_are_valid(monkeypatch: pytest.MonkeyPatch) -> None:
     )
 
 
+def test_declared_request_keeps_text_that_looks_like_yaml_syntax(monkeypatch: pytest.MonkeyPatch) -> None:
+    data = {"texts": ["=", "<<", "012345670123", "1.10", "12:30", "no", "~", "2030-01-01"], "numbers": [86400000, 0.5]}
+    section = {"pgp_keys": ["a"], "requests": [{"name": "a", "path": "a", "data": data}]}
+    text = run_check(render(EVERY_OPTION | {"initialize": section}), monkeypatch)
+    assert parse(text, Path("node.yaml")).initialize.requests[0].data == data
+
+
 def pod_states() -> Iterator[list[Any]]:
     for states in itertools.product(itertools.product((DOWN, RUNNING, READY), (False, True)), repeat=3):
         yield [ROLLOUT["Pod"](str(ordinal), *state) for ordinal, state in enumerate(states)]

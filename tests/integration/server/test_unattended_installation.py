@@ -3,6 +3,7 @@
 import shutil
 import subprocess
 import sys
+import time
 from functools import partial
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.core.tokens import TOKEN_PREFIX
 from holdfast.server import pki
+from holdfast.server.diagnose.report import diagnose
 
 HOLDERS = [pysequoia.Tsk.generate(user_id=f"holder {number}") for number in range(3)]
 POLICY = 'path "*" { capabilities = ["create", "read", "update", "sudo"] }'
@@ -84,7 +86,14 @@ def test_restore_after_all_volumes_are_lost(tmp_path: Path, count: int, *, loses
         with cluster.client() as client:
             eventually(lambda: "already holds backups" in client.sys.seal_status().next_step, "it declines")
 
-        with cluster.client(token=cluster.initialize().root_token) as client:
+        findings = diagnose(cluster.nodes[0].config_file, now_s=time.time, timeout_s=60)
+        [finding] = [finding for finding in findings if finding.check == "seal.self"]
+        assert finding.result == "fail"
+        assert "Self-initialization waits" in finding.remedy
+
+        temporary = cluster.initialize()
+        assert any("the declared requests never run" in warning for warning in temporary.warnings)
+        with cluster.client(token=temporary.root_token) as client:
             eventually(lambda: all(is_ready(cluster, at) for at in cluster.addresses), "all nodes are unsealed")
             client.snapshots.restore(backup, force=True)
         for node in cluster.nodes:

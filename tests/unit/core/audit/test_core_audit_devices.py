@@ -3,6 +3,7 @@
 import errno
 import hashlib
 import json
+import shutil
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime
@@ -27,6 +29,7 @@ from holdfast.proto.errors import (
     NotFound,
     Unauthenticated,
 )
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 
@@ -267,3 +270,22 @@ async def test_device_failure_and_recovery_are_logged_once() -> None:
         ("audit_device_fails", "file/", "No space left on device"),
         ("audit_device_works_again", "file/", None),
     ]
+
+
+async def test_discarding_device_does_not_stand_in_for_one_that_fails(tmp_path: Path) -> None:
+    node, devices = await a_node()
+    await node.ask("update", "sys/audit/nowhere", {"type": "file", "options": {"file_path": "discard"}})
+    assert list(await node.ask("read", "sys/audit")) == ["nowhere/"]
+    (tmp_path / "logs").mkdir()
+    await node.ask("update", "sys/audit/file", {"options": {"file_path": str(tmp_path / "logs/audit.log")}})
+    shutil.rmtree(tmp_path / "logs")
+    with pytest.raises(AuditFailed):
+        await node.ask("read", "sys/audit")
+    await devices.close()
+
+
+async def test_discarding_device_needs_feature_level_6() -> None:
+    node, _ = await a_node()
+    await set_level(node, FeatureLevel.V0_6)
+    with pytest.raises(FailedPrecondition, match="file_path=discard"):
+        await node.ask("update", "sys/audit/file", {"options": {"file_path": "discard"}})

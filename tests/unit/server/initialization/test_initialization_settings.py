@@ -1,12 +1,14 @@
 """The `initialize` section, OpenBao's blocks, and the sources of values."""
 
 import json
+import re
 from pathlib import Path
 from typing import Any
 
 import msgspec
 import pytest
 import yaml
+from support.prerequisites import ROOT
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.unseal_keys import RECORD_KEY
@@ -86,8 +88,6 @@ def with_request(**fields: Any) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("settings", "problem"),
     [
-        ({"seal": {}}, "needs auto-unseal"),
-        ({"cluster": {"bind": "127.0.0.1:18201"}}, "needs the cluster's nodes"),
         ({"initialize": {"pgp_keys": [], "requests": []}}, "pgp_keys: must have.*\n.*requests: must have"),
         ({"initialize": {"pgp_keys": ["a"], "threshold": 2, "requests": []}}, "initialize.threshold"),
         (with_request(name="A"), "same name"),
@@ -125,3 +125,35 @@ def test_header_selects_namespace(value: object) -> None:
 
 def test_client_uses_the_storage_key_of_the_unseal_keys() -> None:
     assert cluster_key("seal/keys") == RECORD_KEY
+
+
+def test_static_seal_is_converted_as_the_error_advises(tmp_path: Path) -> None:
+    (tmp_path / "a.hcl").write_text(NODE.replace('seal "transit"', 'seal "static"') + KEYS + HCL)
+    with pytest.raises(ConfigError, match="config convert"):
+        load(tmp_path)
+    document, notes = convert(tmp_path)
+    assert document["initialize"]["requests"]
+    assert any("needs auto-unseal" in note and "provider age" in note for note in notes)
+
+
+@pytest.mark.parametrize(
+    ("written", "value"),
+    [
+        *((text, text) for text in ("012345670123", "1.10", "0x1f", "12:30", "1_000", "+49", "2030-01-01", "=", "<<")),
+        *((text, json.loads(text)) for text in ("0", "-15", "1.5", "2.0", "1.5e+20", "true", "null")),
+    ],
+)
+def test_request_keeps_values_as_written(tmp_path: Path, written: str, value: object) -> None:
+    (tmp_path / "a.hcl").write_text(NODE)
+    document = convert(tmp_path)[0] | with_request(data={"a": ["VALUE"]}) | {"raft": {"log_tail": "TAIL"}}
+    text = yaml.safe_dump(document).replace("VALUE", written).replace("TAIL", "10_000")
+    config = parse(text, tmp_path / "node.yaml")
+    assert config.initialize.requests[1].data == {"a": [value]}
+    assert config.raft.log_tail == 10_000
+
+
+@pytest.mark.parametrize(("page", "section"), [("self-initialization", "snapshots"), ("kubernetes", "backups")])
+def test_documented_example_has_a_backup_target(page: str, section: str) -> None:
+    blocks = re.findall(r"(?s)```yaml\n(.*?)```", (ROOT / f"docs/operations/{page}.md").read_text())
+    [example] = [document for document in map(yaml.safe_load, blocks) if "initialize" in document]
+    assert example[section]["target"]
