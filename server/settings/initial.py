@@ -19,14 +19,17 @@ from holdfast.storage.decoding import MALFORMED
 
 FILE = "initial-settings.json"
 
+_REKEY = "the unseal keys stay as they are: use `holdfast operator rekey`"
+
 REMEDIES = {
-    "cluster_name": "the status and the backups keep the first name",
-    "vault_mode": "use `holdfast operator vault-mode`",
-    "cluster.advertise": "remove this member and add it again, if the others use its old address",
-    "cluster.initial_members": "see docs/operations/members.md",
-    "initialize.pgp_keys": "use `holdfast operator rekey`",
-    "initialize.threshold": "use `holdfast operator rekey`",
-    "initialize.requests": "send the requests yourself",
+    "api.advertise": "the default OIDC issuer may keep the earlier URL: if you use it, set identity/oidc/config",
+    "cluster_name": "the status and the backups keep the cluster's first name",
+    "vault_mode": "that does not switch an existing cluster: see `holdfast operator vault-mode`",
+    "cluster.advertise": "the members use the address that this node was added with: see docs/operations/members.md",
+    "cluster.initial_members": "the members stay as they are: see docs/operations/members.md",
+    "initialize.pgp_keys": _REKEY,
+    "initialize.threshold": _REKEY,
+    "initialize.requests": "they run only until the initialization has finished: send later ones yourself",
 }
 
 _log = structlog.stdlib.get_logger(__name__)
@@ -53,12 +56,13 @@ def find_ignored(config: NodeConfig, *, initialized: bool) -> list[str]:
 
 def describe_ignored(keys: Sequence[str]) -> str:
     """Return a sentence for each setting, without its value."""
-    return " ".join(f"{key} has changed, which does not change an existing cluster: {REMEDIES[key]}." for key in keys)
+    return " ".join(f"{key} has changed, but {REMEDIES[key]}." for key in keys)
 
 
 def _read_values(config: NodeConfig) -> dict[str, object]:
     """Return the settings that the file has. Removing one that has served its purpose is not reported."""
     values: dict[str, object] = {
+        "api.advertise": config.api.url,
         "cluster_name": config.cluster_name,
         "vault_mode": config.vault_mode,
         "cluster.advertise": config.cluster.advertise,

@@ -5,9 +5,27 @@ from mutants.mutant import Mutant
 
 _PROPERTIES = "tests/property/cluster/seal/test_seal_quorum_watch_properties.py::test_"
 _GUARD = "tests/unit/cluster/seal/test_seal_quorum_guard.py::test_"
+_ENROLMENT = "tests/unit/server/test_provider_enrolment.py::test_"
 _KEY_MANAGER = "tests/unit/cluster/seal/test_seal_key_manager.py::test_"
 
 MUTANTS = (
+    Mutant(
+        "old_wrap_is_dropped_unverified",
+        "a member that cannot use the new seal key stays sealed",
+        Edit(
+            "server/provider_enrolment.py",
+            "ProviderEnrolment._follow_members",
+            "report.verified.get(name) == record.wrap",
+            "record.wrap",
+        ),
+        (_ENROLMENT + "move_waits_until_every_member_declares_and_verifies_the_key",),
+    ),
+    Mutant(
+        "unchanged_file_undoes_a_command",
+        "a seal provider that an operator removed returns",
+        Edit("server/provider_enrolment.py", "ProviderEnrolment._follow_files", "baseline != UNKNOWN", "baseline"),
+        (_ENROLMENT + "only_a_changed_file_overrides_a_command",),
+    ),
     Mutant(
         "restored_count_of_encryptions_is_believed",
         "after a restore of a snapshot from the cluster's first second a key encrypts more than its nonces allow",

@@ -100,7 +100,7 @@ def test_stored_keys_follow_each_rekey_or_are_reported(gpg: Gpg, tmp_path: Path)
 
     with running_cluster(1) as running:
         holdfast = Holdfast(running)
-        keys = list(running.keys.shares)
+        keys = list(running.shares)
         holders = f"-pgp-keys={file},{file}"
         assert "key 2 repeats number 1" in rekey(f"{holders} -backup")
         holdfast("operator unseal-keys", code=2)
