@@ -3,6 +3,7 @@
 crls/<name>        a CRL's metadata (`revocation.CrlMetadata`)
 revoked/<name>     the CRL, in DER; for a CRL imported from Vault, its decimal serial numbers, separated by spaces
 unverified/<name>  a fetched CRL that may not replace it, in DER (`unverified_crls.py`)
+dropped/<name>     the hexadecimal serial numbers that only earlier unverified CRLs listed, separated by spaces
 """
 
 from __future__ import annotations
@@ -17,12 +18,14 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.auth.cert import unverified_crls
 from holdfast.auth.cert.revocation import (
+    SKEW,
     CrlMetadata,
     Revoked,
     build_crl_metadata,
     check_crl,
     check_serial,
     check_successor,
+    claims_same_ca,
     covers,
     decode_stored_crl,
     fetch_crl,
@@ -40,6 +43,7 @@ from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.plugin import (
     Boolean,
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -97,18 +101,41 @@ async def check(
                 continue
             if 0 < place == len(chain) - 1 and certificate.issuer == certificate.subject:
                 continue  # a root CA
-            crl = await _load_crl(view, name)
-            unverified = await unverified_crls.find(view, name, crl)
-            if unverified is not None and not is_of_another_ca(unverified, chain[place + 1 :], anchors):
-                check_serial(unverified, certificate)
-            if not covers(listed, crl, chain[place:], anchors):
-                continue
-            check_crl(listed, crl, certificate, now)
-            fallback = Fallback(f"crls/{name}", "certificates are checked against an outdated CRL")
-            if listed.is_overdue(now):
-                fallback.report_use("the CRL is past its next update time")
-            else:
-                fallback.report_end()
+            await _check_one(view, name, listed, chain[place:], anchors, now)
+
+
+async def _check_one(
+    view: StorageView,
+    name: str,
+    listed: CrlMetadata,
+    chain: Sequence[x509.Certificate],
+    anchors: Sequence[x509.Certificate],
+    now: datetime,
+) -> None:
+    """Check the first certificate of a chain against a CRL that has the name of its CA."""
+    certificate, *cas = chain
+    crl = await _load_crl(view, name)
+    unverified = await unverified_crls.find(view, name, crl)
+    is_refuted = unverified is not None and is_of_another_ca(unverified, cas, anchors)
+    if unverified is not None and not is_refuted:
+        check_serial(unverified, certificate)
+    if not covers(listed, crl, chain, anchors):
+        return
+    if unverified is not None:
+        if not is_refuted and any(ca in anchors for ca in cas):
+            crl = unverified  # the chain proves it genuine
+        elif await unverified_crls.has_dropped(view, name, certificate.serial_number):
+            raise Revoked("the certificate, or a CA certificate in its chain, was revoked")
+    if is_refuted:  # the metadata may have the forgery's next update time
+        listed = build_crl_metadata(crl, listed.url, now, fail_open=listed.fail_open)
+    check_crl(listed, crl, certificate, now)
+    fallback = Fallback(f"crls/{name}", "certificates are checked against an outdated CRL")
+    if is_refuted:
+        fallback.report_use("the latest fetched CRL is not signed by the CA")
+    elif listed.is_overdue(now):
+        fallback.report_use("the CRL is past its next update time")
+    else:
+        fallback.report_end()
 
 
 async def lists_serial(
@@ -128,7 +155,10 @@ async def lists_serial(
         if listed is None or (issuer and not is_same_name(issuer, listed.issuer)):
             continue
         crl = await _load_crl(view, name)
-        for candidate in (crl, await unverified_crls.find(view, name, crl)):
+        unverified = await unverified_crls.find(view, name, crl)
+        if unverified is not None and await unverified_crls.has_dropped(view, name, serial):
+            return True
+        for candidate in (crl, unverified):
             if candidate is None or candidate.get_revoked_certificate_by_serial_number(serial) is None:
                 continue
             if candidate is crl and listed.names_exactly(issuer, key_id):
@@ -180,7 +210,10 @@ async def fetch_next(
         if not listed.serials_only:  # an imported CRL has no issuer or date to compare
             existing = await _load_crl(view, name)
             trusted = [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
-            if not check_successor(crl, existing, trusted):
+            is_verified = check_successor(crl, existing, trusted)
+            if not is_verified and crl.last_update_utc > context.now + SKEW:  # it would block every genuine one
+                raise Rejected("the fetched CRL is dated in the future, and no role has its CA: check the clocks")
+            if not is_verified and not claims_same_ca(crl, existing):
                 if await unverified_crls.save_if_changed(view, name, crl, existing):
                     return False  # an error would discard the write, so the next attempt reports it
                 raise Rejected(
@@ -189,6 +222,15 @@ async def fetch_next(
                 )
             # Nodes up to 0.6.0 match by these alone, and would stop applying the CRL if they changed.
             metadata = msgspec.structs.replace(metadata, issuer=listed.issuer, key_id=listed.key_id)
+            is_authentic = is_verified or listed.url.lower().startswith("https:")
+            previous = await unverified_crls.find(view, name, existing)
+            # Those nodes also read only the stored CRL.
+            if not is_authentic and await view.feature_level() >= FeatureLevel.V0_7:
+                await unverified_crls.save(view, name, crl, previous)
+                LISTS.put(view, name, metadata)
+                return True
+            if previous is not None and previous.last_update_utc <= crl.last_update_utc and is_authentic:
+                unverified_crls.delete(view, name)
         _put(view, name, crl, metadata)
         return True
 
@@ -249,7 +291,9 @@ class _Lists(Records[CrlMetadata]):
         if record.serials_only:
             numbers = (await _load_serials(view, self.named(ctx))).decode().split()
         else:
-            numbers = [str(revoked.serial_number) for revoked in await _load_crl(view, self.named(ctx))]
+            crl = await _load_crl(view, self.named(ctx))
+            unverified = await unverified_crls.find(view, self.named(ctx), crl)
+            numbers = [str(revoked.serial_number) for revoked in (*crl, *(unverified or ()))]
         expires_at = rfc3339(datetime.fromtimestamp(record.next_update, UTC)) if record.next_update else ""
         place = {"url": record.url, "valid_until": expires_at} if record.url else None
         serials: dict[str, Any] = {number: {} for number in numbers}

@@ -172,11 +172,10 @@ def check_crl(
 def check_successor(
     fetched_crl: x509.CertificateRevocationList, stored: x509.CertificateRevocationList, cas: Sequence[x509.Certificate]
 ) -> bool:
-    """Return whether a fetched CRL may replace the stored one. Raises Rejected if it is certainly not its successor.
+    """Return whether one of `cas` signed a fetched CRL and the stored one. Raises Rejected if it is not its successor.
 
     CRLs are usually fetched without TLS, so the new one must be signed by the same CA, have the same scope and not be
-    older. If that CA is not among `cas`, the signature is checked at each login instead, against the client's chain.
-    That detects a forgery only by the name and the key ID, so those must then stay the same.
+    older.
     """
     name = stored.issuer.public_bytes()
     fetched_name = fetched_crl.issuer.public_bytes()
@@ -192,7 +191,12 @@ def check_successor(
         )
     if fetched_crl.last_update_utc < stored.last_update_utc:
         raise Rejected("the fetched CRL is older than the stored one")
-    return bool(signers) or (fetched_name, key_id_of(fetched_crl)) == (name, key_id_of(stored))
+    return bool(signers)
+
+
+def claims_same_ca(first: x509.CertificateRevocationList, second: x509.CertificateRevocationList) -> bool:
+    """Return whether two CRLs have exactly the same issuer name and key ID."""
+    return first.issuer.public_bytes() == second.issuer.public_bytes() and key_id_of(first) == key_id_of(second)
 
 
 def _scope(crl: x509.CertificateRevocationList) -> object:

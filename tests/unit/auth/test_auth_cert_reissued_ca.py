@@ -162,3 +162,42 @@ async def test_unverified_crl_of_another_key_rejects_no_login():
     await node.ask("delete", "auth/cert/crls/main")
     async with edit_mount(node, "auth/cert/") as view:
         assert not await view.list("unverified", limit=1)
+
+
+@pytest.mark.parametrize("is_ca_in_chain", [False, True])
+@pytest.mark.parametrize("days_ahead", [0, 300])
+async def test_forged_crl_undoes_no_revocation_if_no_role_has_the_ca(is_ca_in_chain, days_ahead):
+    node, root = await node_and_root()
+    office = Authority("Office CA", root.now, root)
+    teams = [Authority(f"Team {number}", root.now, office) for number in range(3)]
+    trusted = root.pem if is_ca_in_chain else "".join(team.pem for team in teams)
+    chains = [team.issue().chain[: 3 if is_ca_in_chain else 1] for team in teams]
+    revoked = [team.held for team in teams]
+    served = [crl_of(office, revoked[0])]
+
+    async def serve(crl):
+        served.append(crl)
+        await refresh(node)
+        return [bool(await log_in(node, chain)) for chain in chains]
+
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await node.ask("update", "auth/cert/certs/web", {"certificate": trusted})
+        await node.ask("update", "auth/cert/crls/main", {"url": url})
+        assert await serve(crl_of(office, *revoked[:2])) == [False, False, True]
+        assert await serve(crl_of(Authority("Office CA", root.now + days_ahead * DAY))) == [False, False, True]
+        assert await serve(crl_of(office, *revoked)) == [False, False, False]
+
+
+@pytest.mark.parametrize("is_genuine", [False, True])
+async def test_only_a_genuine_unverified_crl_ends_an_overdue_one(is_genuine):
+    node, root = await node_and_root()
+    office = Authority("Office CA", root.now, root)
+    client = office.issue()
+    served = [crl_of(office)]
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, root, url=url, fail_open=False)
+        node.time += DAY.total_seconds()
+        office.now += DAY
+        served.append(crl_of(office if is_genuine else Authority("Office CA", office.now)))
+        await refresh(node)
+    assert bool(await log_in(node, client.chain)) == is_genuine
