@@ -108,7 +108,7 @@ CLASSIFICATION: Mapping[str, Sequence[Classification]] = {
     "pki": (
         _MANAGED_KEYS,
         Rejected("cert_metadata", "certificates are stored without metadata"),
-        Rejected("cross_cluster_revocation unified_crl unified_crl_on_existing_paths", "there is no unified CRL"),
+        Harmless("cross_cluster_revocation unified_crl unified_crl_on_existing_paths", "every CRL covers all clusters"),
         Harmless("alt_names ip_sans other_sans uri_sans", "the CSR determines the names", paths="*sign-verbatim*"),
         Harmless("common_name exclude_cn_from_sans", "the CSR determines the names", paths="*sign-verbatim*"),
         Harmless("serial_number user_ids", "the CSR determines the subject", paths="*sign-verbatim*"),

@@ -93,6 +93,7 @@ class Interceptor:
         usage = usage or Usage.private()
         self._meter = meter
         self._runtime = runtime
+        self.wall_clock = runtime.wall_clock
         self.id_bytes = in_bulk(runtime.random_bytes)
         self.budget = budget = new_budget(usage)
         self._in_flight_max = in_flight_max

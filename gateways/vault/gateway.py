@@ -28,6 +28,7 @@ from holdfast.gateways.common.interceptor import Entry, Interceptor
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX, UNAUTHENTICATED_BYTES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.vault import proxy_cache
+from holdfast.gateways.vault.conditional import ServedBodies, is_conditional
 from holdfast.gateways.vault.differences import (
     adapt_fields,
     explain_unsupported,
@@ -117,6 +118,7 @@ class VaultGateway:
         self._bodies = BodyParser(authenticate)
         self._elections = Elections(handle)
         self._snapshots = snapshots
+        self._served = ServedBodies()
         self._leader_address = leader_address
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -141,6 +143,9 @@ class VaultGateway:
                 return
             if reply.status == 204 and scope["method"] == "HEAD" and route in _ACME_NONCE:
                 reply = reply._replace(status=200)  # RFC 8555, 7.2
+            if reply.status == 200 and is_conditional(route):
+                since = headers.get("modified_since", "")
+                reply = self._served.apply(route, reply, since, self._interceptor.wall_clock())
             body = b"" if scope["method"] == "HEAD" else reply.body
             start = {"type": "http.response.start", "status": reply.status, "headers": response_headers(reply)}
             await send(start)
@@ -280,7 +285,7 @@ def response_headers(reply: VaultResponse) -> list[tuple[bytes, bytes]]:
     fields = [NO_STORE, *reply.headers]
     if reply.headers and NO_STORE[0] in dict(reply.headers):  # a binary plugin's own choice
         del fields[0]
-    if reply.status != 204:
+    if reply.status not in (204, 304):
         fields += [(b"content-type", reply.content_type), (b"content-length", b"%d" % len(reply.body))]
     return fields
 

@@ -62,11 +62,12 @@ _HEADERS = {
     b"x-vault-no-request-forwarding": "stay",
     b"content-type": "content_type",
     b"accept": "accept",
+    b"if-modified-since": "modified_since",
     b"x-holdfast-request-id": "request_id",
     b"x-holdfast-request-age-ms": "request_age",
     b"x-holdfast-consistency": "consistency",
 }
-_OPTIONAL_METADATA = frozenset(_HEADERS.values()) - {"token", "content_type", "accept", "stay"}
+_OPTIONAL_METADATA = frozenset(_HEADERS.values()) - {"token", "content_type", "accept", "stay", "modified_since"}
 
 
 class VaultRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -193,7 +194,7 @@ _OPEN_METRICS = "application/openmetrics-text"
 
 _REKEY = Routes("sys: rekey/init")
 
-_OCSP_GET = "/ocsp/M"
+_OCSP_GET = "ocsp/M"
 """The start of an OCSP request in a path: in base64, every DER sequence starts with M."""
 
 
@@ -203,6 +204,8 @@ def _escape_ocsp_request(path: str) -> str:
     Any other path is returned unchanged: only a complete DER sequence counts as an OCSP request.
     """
     mount, _, rest = path.partition(_OCSP_GET)
+    if not mount.endswith(("/", "/unified-")):
+        return path
     text = f"M{rest}"
     if "//" not in text and not text.endswith("/"):
         return path
@@ -214,7 +217,7 @@ def _escape_ocsp_request(path: str) -> str:
     length = int.from_bytes(der[2:header_bytes] or der[1:2])
     if der[0] != 0x30 or len(der) != header_bytes + length:
         return path
-    return f"{mount}/ocsp/{text.replace('/', '_')}"
+    return f"{mount}ocsp/{text.replace('/', '_')}"
 
 
 _TUNING = Routes("sys: mounts/{path...}/tune")

@@ -20,6 +20,13 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "engines.pki.cluster_urls:ClusterUrls": "`write` rejects an override below level 6",
+    "engines.pki.freshness:Heartbeat": "max_staleness is rejected below level 6",
+    "engines.pki.ledger:RevocationPage.reasons": "`publish` drops a reason below level 6",
+    "engines.pki.ledger:SameSerial": "`publish` rejects such a certificate below level 6",
+    "engines.pki.records:Certificate.reason": "`publish` drops a reason below level 6",
+    "engines.pki.records:CrlSettings.max_staleness_s": "max_staleness is rejected below level 6",
+    "engines.pki.records:Issuer.revocation_reason": "a reason is rejected below level 6",
     "core.identity.oidc.records:Provider.keep_session": "`_write_provider` stores it from level 6",
     "cluster.seal.providers.baselines:Baselines": "`prepare` writes nothing below level 6",
     "cluster.seal.providers.records:PreviousWrap": "`ProviderWraps.enrol` replaces no wrap below level 6",
@@ -32,6 +39,9 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "engines.pki.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",
+    "engines.pki.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
+    "engines.pki.reconciliation:Review": "upkeep/review, the cursor of a pass that is repeated at the next level",
     "core.restore.differences:Difference": "local/restore/difference/, which the release does not list",
 }
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
@@ -55,6 +65,8 @@ NOT_STORED: set[str] = {
 """The new or changed types that are only messages, settings or values in memory."""
 
 MOVED: dict[str, str] = {
+    "engines.pki.ledger:RevocationPage": "engines.pki.revocation:RevocationPage",
+    "engines.pki.ledger:Revocations": "engines.pki.revocation:Revocations",
     "engines.ssh.authorities:Authority": "engines.ssh.engine:Authority",
 }
 """The release's name for each type that was moved or renamed."""
