@@ -52,6 +52,11 @@
 - {name: CPU time of a read through the Azure API, workload: azure-get, figure: cpu_us, beside: {vault: 0.33}}
 - {name: CPU time of a list, workload: list, figure: cpu_us, beside: {vault: 0.5}}
 - {name: CPU time of certificate issuance, workload: pki-issue, figure: cpu_us, beside: {vault: 0.8}}
+- {name: CPU time of a certificate revocation, workload: pki-revoke, figure: cpu_us, beside: {vault: 1}}
+- {name: CPU time of an OCSP response, workload: pki-ocsp, figure: cpu_us, beside: {vault: 1}}
+- {name: CPU time of an SSH certificate, workload: ssh-sign, figure: cpu_us, beside: {vault: 1}}
+- {name: CPU time of encrypting a large value, workload: encrypt-large, figure: cpu_us, beside: {vault: 1}}
+- {name: CPU time of encrypting with many key versions, workload: encrypt-versions, figure: cpu_us, beside: {vault: 1}}
 - {name: CPU time of a read from a binary plugin, workload: plugin-get, figure: cpu_us, beside: {vault: 2}}
 - {name: CPU time of a write to a binary plugin, workload: plugin-put, figure: cpu_us, beside: {vault: 2}}
 - {name: CPU time of a lease from a binary plugin, workload: plugin-lease, figure: cpu_us, beside: {vault: 2}}

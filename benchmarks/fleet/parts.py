@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from holdfast.benchmarks.fleet.population import TARGET_SIZE
-from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS
+from holdfast.benchmarks.fleet.workloads import DEFAULT_SERVERS, KEY_WORKLOADS
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.workloads.contract import SECRETS
 
@@ -97,13 +97,19 @@ _SINGLE = Part(
     _select("get-single", "renew-single", "login-kubernetes"),
     size=_TENTH,
 )
+_KEYS = Part(
+    "Certificates and keys",
+    _select("pki-issue") | {workload.name: workload.kinds for workload in KEY_WORKLOADS},
+    size=_TENTH,
+)
 _RECOVERY = Part("Snapshot and cold start", _select("snapshot", "cold-start"))
 _OTHER = Part(
     "Other requests",
     {
         name: kinds
         for name, kinds in DEFAULT_SERVERS.items()
-        if name not in (*_MAIN.workloads, *_READS.workloads, *_RECOVERY.workloads) and kinds != ("holdfast", "workers")
+        if name not in (*_MAIN.workloads, *_READS.workloads, *_RECOVERY.workloads, *_KEYS.workloads)
+        and kinds != ("holdfast", "workers")
     },
 )
 
@@ -113,6 +119,7 @@ PARTS = {
     "release": _RELEASE,
     "regression": _REGRESSION,
     "single": _SINGLE,
+    "keys": _KEYS,
     "workers": _WORKERS,
     "recovery": _RECOVERY,
     "other": _OTHER,

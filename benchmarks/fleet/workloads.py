@@ -6,6 +6,7 @@ import base64
 import functools
 import itertools
 import json
+import math
 import operator
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -15,6 +16,7 @@ from datetime import UTC, datetime
 from random import Random
 
 from holdfast.benchmarks import sample_secrets
+from holdfast.benchmarks.fleet import key_services
 from holdfast.benchmarks.fleet.cluster import build_request
 from holdfast.benchmarks.fleet.population import HOT, ISSUE, Fleet, read_secret
 from holdfast.benchmarks.histogram import Histogram
@@ -36,6 +38,9 @@ STARTING = 500
 
 FIXED_RATES = {f"get-fleet-{rate}": rate for rate in (100, 250, 500, 1000, 2000)}
 """The requests a second of each open-loop workload."""
+
+_REVOCATIONS_PER_S = 100
+"""A round revokes this many certificates for each of its seconds, as fast as it can."""
 
 _OVERTIME_S = 1.0
 """How long after the end of a round an overloaded server is still sent overdue requests."""
@@ -174,6 +179,18 @@ def _snapshot(fleet: Fleet, _plan: Plan) -> Iterator[RunLoad]:
         return LoadResult(1, 0, {}, took_ns / 1e9, time.process_time() - cpu_began_s, Histogram.of([took_ns]))
 
     yield run
+
+
+@contextmanager
+def _revocations(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
+    def count(seconds: float) -> int:
+        return math.ceil(seconds * _REVOCATIONS_PER_S)
+
+    calls = key_services.revocations(fleet, count(plan.warm_up_s) + count(plan.seconds))
+    with _closing(_to_leader(fleet, plan, plan.in_flight)) as connections:
+        for connection in connections:
+            connection.open()
+        yield lambda seconds: run_closed_loop(connections, itertools.islice(calls, count(seconds)), plan.in_flight)
 
 
 def _cached_read(fleet: Fleet) -> list[Call]:
@@ -315,7 +332,24 @@ _PLUGIN_WORKLOADS = (
     FleetWorkload("plugin-put", "a binary plugin checks for an entry and writes it", _closed_loop(_plugin_writes)),
     FleetWorkload("plugin-lease", "a binary plugin stores and returns a leased secret", _closed_loop(_plugin_leases)),
 )
-WORKLOADS = {workload.name: workload for workload in (*_WORKLOADS, *_PLUGIN_WORKLOADS)}
+KEY_WORKLOADS = (
+    FleetWorkload("pki-revoke", "revocation of a certificate by its serial number", _revocations),
+    FleetWorkload("pki-ocsp", "an OCSP response of a P-256 CA", _closed_loop(key_services.ocsp_queries)),
+    FleetWorkload("ssh-sign", "an SSH certificate of a P-256 CA", _closed_loop(key_services.ssh_signatures)),
+    FleetWorkload(
+        "encrypt-large",
+        f"transit encryption of {key_services.LARGE_KIB} KiB, with 4 requests in flight",
+        _closed_loop(key_services.large_encryptions, in_flight_max=4),
+    ),
+    FleetWorkload(
+        "encrypt-versions",
+        f"transit encryption with a key of {key_services.VERSIONS:,} versions",
+        _closed_loop(key_services.encryptions_with_old_key),
+    ),
+)
+"""These have a long setup, and run only in their own part."""
+
+WORKLOADS = {workload.name: workload for workload in (*_WORKLOADS, *_PLUGIN_WORKLOADS, *KEY_WORKLOADS)}
 
 PLUGIN_SERVERS = {workload.name: workload.kinds for workload in _PLUGIN_WORKLOADS}
 """The workloads that need a binary plugin, and that join `DEFAULT_SERVERS` if one is given."""
