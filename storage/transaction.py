@@ -221,7 +221,8 @@ class Transaction:
         """Return `parse` of the record at a path, or of None if it is missing. The result is cached like `cached`.
 
         parse: its attribute `cached_bytes`, if any, is the size of what the caller later adds to the result.
-        bytes_max: given for an engine's record, which is not cached if it is larger.
+        bytes_max: given for an engine's record, which is not cached if it is larger. The attributes `bytes_max` and
+            `expansion` of `parse`, if any, replace this and EXPANSION.
         """
         if self._cache is None or (self._written and self._key(path) in self._written):
             return parse(await self.get(path))
@@ -232,11 +233,13 @@ class Transaction:
             watch = self._cache.watch(key)  # watch before reading
             watch.revision, record = await Transaction._opened(self, key)
             try:
-                size_bytes = getattr(parse, "cached_bytes", PARSED_BYTES) + EXPANSION * len(record or b"")
+                expanded_bytes = getattr(parse, "expansion", EXPANSION) * len(record or b"")
+                size_bytes = getattr(parse, "cached_bytes", PARSED_BYTES) + expanded_bytes
                 kept = CachedValue(parse(record), (watch,), size_bytes, of_engine=bytes_max is not None)
             except BaseException:
                 self._rely_on(CachedValue(None, (watch,)))
                 raise
+            bytes_max = getattr(parse, "bytes_max", bytes_max)
             if bytes_max is None or (len(record or b"") <= bytes_max and self._cache.admits((path, parse))):
                 self._cache.keep((path, parse), kept)
         self._rely_on(kept)

@@ -250,6 +250,10 @@ def decode_key(record: bytes | None) -> Key | None:
     return key
 
 
+# Every operation needs the key, so it stays cached after a year of hourly rotations.
+vars(decode_key).update(bytes_max=256 * 1024, expansion=10)
+
+
 def _check_format(number: int, record: bytes) -> None:
     if number != 1:
         raise NewerRecord(f"a key has the unsupported format {number}: upgrade this node", record)
