@@ -33,7 +33,7 @@ log = structlog.stdlib.get_logger(__name__)
 async def rotate(context: KeyContext, view: StorageView, name: str, key: Key) -> Key:
     """Generate and store a new version, and return the updated key."""
     if key.in_hsm:
-        raise FailedPrecondition("this key is in an HSM: create its next version at versions/<name>")
+        raise FailedPrecondition("this key is in an HSM: create its next version at keys/<name>/rotate")
     version, secret = await generate_version(context, key.kind, key.key_size, CONVERGENT if key.convergent else 0)
     rotated = key.with_version(await with_separate_cbc(view, key, version))
     await store.save(view, name, key, rotated, {rotated.latest: secret})

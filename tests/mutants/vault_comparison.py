@@ -21,7 +21,7 @@ NAMES = (
 )
 SEEDS_MAX = 200
 
-_TESTS = ("--no-skips", "tests/integration/differential/test_histories.py")
+_TESTS = ("--no-skips", "tests/integration/differential/test_histories.py", "-k", "not transit")
 _NODE_MODULES = "tests/clients/node/node_modules"
 
 

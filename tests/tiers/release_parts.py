@@ -39,6 +39,7 @@ PARTS = {
     "simulate-credentials": "make simulate-credentials",
     "random-migrations": "make random-migrations",
     "compare-histories": "make compare-histories",
+    "reversals": "make reversals",
     "compare-releases": "make compare-releases OLDER= NEWER= AREAS=",
     "network-matrix": "make network-matrix ROWS=",
     "azure-clients": "make test-azure-clients",

@@ -1,4 +1,4 @@
-"""Random histories of logins and tokens, on Holdfast and on Vault. Run more with `make compare-histories`."""
+"""Random histories of logins, tokens and transit keys, on Holdfast and on Vault. See `make compare-histories`."""
 
 import os
 from collections import Counter
@@ -10,14 +10,18 @@ from support.histories.directories import Directory, start_active_directory, sta
 from support.histories.entities import Entities
 from support.histories.history import History, prepare
 from support.histories.judge import Diverged, Judge
-from support.histories.products import Products, start_products
+from support.histories.products import Products, start_products, succeeded
 from support.histories.provider import Provider, start_provider
+from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
+from support.prerequisites import require
 
 pytestmark = pytest.mark.slow
 
 _FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", "3").rpartition(":")
 SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
 """Every fourth seed uses Active Directory, which takes too long to start for CI."""
+
+TRANSIT_SEEDS = SEEDS if "HOLDFAST_HISTORY_SEEDS" in os.environ else range(1, SEEDS_PER_ROUND + 1)
 
 RELEASE_SEEDS = range(1, 201)
 """With these seeds the module reaches every listed difference, so it then fails if one no longer occurs."""
@@ -92,3 +96,32 @@ def test_only_vault_keeps_a_group_that_logins_named_twice(products: Products, pr
     with pytest.raises(Diverged):
         log_in()
     log_in()
+
+
+def mount_transit(products: Products) -> None:
+    products.disconnect()
+    products.write("sys/mounts/transit", type="transit")
+    for _ in range(5):  # on a busy machine, generating the key can exceed a request's timeout
+        if all(map(succeeded, products.send("GET", "transit/wrapping_key"))):
+            break
+    products.disconnect()
+
+
+@pytest.fixture(scope="module")
+def transit(products: Products) -> Products:
+    mount_transit(products)
+    return products
+
+
+@pytest.mark.parametrize("seed", TRANSIT_SEEDS)
+def test_transit_history_matches_vault(seed: int, transit: Products) -> None:
+    TransitHistory(seed, transit).run()
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("version", ["1.19", "2.0"])
+def test_transit_histories_match_other_versions(version: str) -> None:
+    with start_products(require(f"vault-{version}")) as products:
+        mount_transit(products)
+        for seed in range(1, 4 * SEEDS_PER_ROUND + 1):
+            TransitHistory(seed, products).run()

@@ -130,9 +130,9 @@ def _abridge(value: Any) -> Any:
 
 
 @contextlib.contextmanager
-def start_products() -> Iterator[Products]:
-    """Run one Holdfast node in Vault mode, and Vault."""
-    with vault_server() as vault, running_cluster(1, prepare_cluster) as running:
+def start_products(vault_command: str = "") -> Iterator[Products]:
+    """Run one Holdfast node in Vault mode, and Vault. vault_command: the binary of another version."""
+    with vault_server(command=vault_command) as vault, running_cluster(1, prepare_cluster) as running:
         context = ssl.create_default_context(cafile=running.cluster.ca_file)
         ours = running.cluster.nodes[0].api_address
         theirs = vault.address.removeprefix("http://")

@@ -37,8 +37,8 @@ def vault_command() -> str:
 
 
 @contextlib.contextmanager
-def vault_server(plugin_directory: Path | None = None) -> Iterator[VaultServer]:
-    """Run a server until the block ends."""
+def vault_server(plugin_directory: Path | None = None, command: str = "") -> Iterator[VaultServer]:
+    """Run a server until the block ends. command: the binary of another version."""
     (port,) = free_ports(1)
     # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
     address = f"127.82.{port // 256}.{port % 256}:{port}"
@@ -51,7 +51,7 @@ def vault_server(plugin_directory: Path | None = None) -> Iterator[VaultServer]:
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={address}", "-dev-no-store-token"]
         flags += [f"-dev-plugin-dir={plugin_directory}"] if plugin_directory else []
         process = subprocess.Popen(
-            [vault_command(), "server", *flags],
+            [command or vault_command(), "server", *flags],
             env=environment,
             cwd=home,
             stdout=subprocess.DEVNULL,

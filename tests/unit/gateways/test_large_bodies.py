@@ -12,6 +12,7 @@ import pytest
 from support.core_node import CoreNode, request_id
 from support.gateway import Meter, aws_headers, vault_json_response, vault_raw_response
 from support.local_consensus import LocalConsensus
+from support.node.engines import mounted_node
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime
@@ -21,6 +22,7 @@ from holdfast.core.pipeline import request_data
 from holdfast.core.plugin.helpers import batches
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request
+from holdfast.engines.transit import TransitEngine
 from holdfast.gateways.asgi import App, Event
 from holdfast.gateways.aws.gateway import AwsGateway
 from holdfast.gateways.aws.names import AwsConfig
@@ -281,3 +283,12 @@ async def test_a_batch_yields_by_time_and_not_by_count(monkeypatch: pytest.Monke
 
     await batches.answer({"batch_input": [{}] * 3}, {}, serve)
     assert order == ["item", "other work"] * 3
+
+
+@pytest.mark.parametrize(("path", "status"), [("transit/decrypt/k", b"0"), ("cubbyhole/k", b"3")])
+async def test_grpc_decrypts_a_ciphertext_that_is_larger_than_a_secret(path: str, status: bytes) -> None:
+    node = await mounted_node(TransitEngine(), {"keys/k": {}})
+    encrypted = await node.ask("update", "transit/encrypt/k", {"plaintext": "A" * 2**20})
+    data = json.dumps({"ciphertext": encrypted["ciphertext"]}).encode()
+    message = logical_pb2.ExecuteRequest(operation=logical_pb2.OPERATION_WRITE, path=path, data=data)
+    assert await _grpc_status(node, "LogicalService/Execute", message.SerializeToString(), node.token) == status

@@ -47,7 +47,7 @@ def make(softhsm: SoftHsm, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> A
     """The module as a node uses it."""
     for name, value in {**softhsm.environment, "HSM_PIN": PIN}.items():
         monkeypatch.setenv(name, value)
-    for name in ("USE_S", "GENERATE_S", "DESTROY_S"):
+    for name in ("USE_S", "GENERATE_S", "DESTROY_S", "CHECK_S"):
         monkeypatch.setattr(processes, name, 120.0)  # the machine may be busy
     settings = HsmSettings(module=softhsm.module, token=softhsm.token, pin_env="HSM_PIN")
 
@@ -448,3 +448,35 @@ async def test_a_hung_hsm_does_not_delay_software_keys(make: Any, monkeypatch: p
         assert not any(request.done() for request in hung)
         process.send_signal(signal.SIGCONT)
         await asyncio.gather(*hung)
+
+
+async def test_rotated_and_deleted_keys_are_reported_when_their_mount_is_disabled(softhsm: SoftHsm, make: Any) -> None:
+    async with make() as hsm:
+        node = await mounted(hsm)
+        for name in ("k", "deleted"):
+            await node.ask("update", f"transit/versions/{name}", {"type": "ecdsa-p256", "hsm": True}, timeout_s=120)
+        assert list((await node.ask("update", "transit/keys/k/rotate"))["keys"]) == ["1", "2"]
+        assert (await node.use("sign", "ES256"))["version"] == 2
+        await node.ask("delete", "transit/versions/deleted")
+        (warning,) = (await node.respond("delete", "sys/mounts/transit")).warnings
+        labels = warning.rpartition(": ")[2].split(", ")
+        assert sorted(len(softhsm.locked_keys(label)) for label in labels) == [1, 2]
+        for label in labels:
+            await hsm.destroy(label)
+
+
+async def test_rsa_key_encrypts_only_what_the_hsm_can_decrypt(make: Any) -> None:
+    async with make() as hsm:
+        node = await mounted(hsm)
+        await node.ask("update", "transit/versions/k", {"type": "rsa-2048", "hsm": True}, timeout_s=120)
+        with pytest.raises(InvalidArgument, match="cannot decrypt RSA-OAEP-256"):
+            await node.ask("update", "transit/encrypt/k", {"plaintext": DIGEST})
+        hsm.close()
+        encrypted = await node.use("encrypt", "RSA-OAEP")
+        with pytest.raises(InvalidArgument, match="cannot decrypt RSA-OAEP-256"):
+            await node.use("wrap", "RSA-OAEP-256")
+        hsm.open()
+        assert (await node.use("decrypt", "RSA-OAEP", encrypted["value"]))["value"] == DIGEST
+        await node.ask("delete", "transit/versions/k")
+        await node.ask("delete", "transit/deleted/k")
+        await node.work()

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from typing import Any
 
 import pytest
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.imported_engines import differences, raw_prefix, read_raw, write_raw
 from support.vault_snapshots import Api, RaftVault
@@ -56,12 +56,22 @@ def fill(vault: RaftVault, stack: ExitStack) -> dict[str, Any]:
     public = ec.generate_private_key(ec.SECP256R1()).public_key()
     pem = public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
     vault.write(f"{MOUNT}/keys/public/import", type="ecdsa-p256", public_key=pem)
+    signer = ed25519.Ed25519PrivateKey.generate()
+    pem = signer.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    vault.write(f"{MOUNT}/keys/public-ed25519/import", type="ed25519", public_key=pem)
+    held["public-ed25519"] = "vault:v1:" + base64.b64encode(signer.sign(base64.b64decode(TEXT))).decode()
     vault.read(f"{MOUNT}/wrapping_key")
     vault.write(f"{MOUNT}/config/keys", disable_upsert=True)
     vault.write(f"{MOUNT}/cache-config", size=500)
     storage = raw_prefix(vault, MOUNT)
     for name, model, number in (("managed", "aes256", 10), ("bao-xchacha", "aes256", 11), ("bao-hmac", "hmac", 10)):
         write_raw(vault, f"{storage}/policy/{name}", {**read_raw(vault, f"{storage}/policy/{model}"), "type": number})
+    write_raw(
+        vault,
+        f"{storage}/policy/counter",
+        {**read_raw(vault, f"{storage}/policy/derived"), "name": "counter", "kdf": 0},
+    )
+    held["counter"] = use(vault, "encrypt", "counter", plaintext=TEXT, context=CONTEXT)["ciphertext"]
     _write_long_history(vault, storage)
     return held
 
@@ -98,6 +108,12 @@ class TestTransit:
         assert use(cluster, "verify", name, input=TEXT, signature=held[name])["valid"]
         signature = use(cluster, "sign", name, input=TEXT)["signature"]
         assert use(vault, "verify", name, input=TEXT, signature=signature)["valid"]
+
+    def test_key_in_counter_mode_decrypts(self, cluster: Api, held: Any) -> None:
+        assert use(cluster, "decrypt", "counter", ciphertext=held["counter"], context=CONTEXT)["plaintext"] == TEXT
+
+    def test_ed25519_public_key_verifies(self, cluster: Api, held: Any) -> None:
+        assert use(cluster, "verify", "public-ed25519", input=TEXT, signature=held["public-ed25519"])["valid"]
 
     def test_hmacs_and_convergent_ciphertexts_are_the_same(self, vault: Api, cluster: Api) -> None:
         for name in KEYS:

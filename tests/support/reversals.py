@@ -1,0 +1,22 @@
+"""Shared by the generated tests that produce an output, change something, and reverse it (`make reversals`)."""
+
+import os
+from typing import Any
+
+from support.core_node import CoreNode
+
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+
+_FIRST, _, _LAST = os.environ.get("HOLDFAST_REVERSAL_SEEDS", "12").rpartition(":")
+SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+
+
+async def attempt(node: CoreNode, operation: str, path: str, **data: Any) -> dict[str, Any] | None:
+    """Return a response's data, or None if the request is rejected. A failing test shows the requests."""
+    try:
+        result = await node.ask(operation, path, data) or {}
+    except (InvalidArgument, FailedPrecondition) as error:
+        print(f"{operation} {path} {data!s:.300}: {error.message}")
+        return None
+    print(f"{operation} {path} {data!s:.300}: {result!s:.200}")
+    return result
