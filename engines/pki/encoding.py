@@ -55,21 +55,6 @@ def blocks(text: str, field: str) -> list[tuple[str, str]]:
     return pem_blocks
 
 
-def read_certificates(text: str, field: str) -> list[x509.Certificate]:
-    """Parse all certificates in a PEM bundle. Raise InvalidArgument if any is malformed."""
-    return [read_certificate(block, field) for label, block in blocks(text, field) if label == "CERTIFICATE"]
-
-
-def read_certificate(block: str, field: str) -> x509.Certificate:
-    """Parse a PEM certificate. Raise InvalidArgument if it is malformed."""
-    try:
-        certificate = x509.load_pem_x509_certificate(block.encode())
-        _ = certificate.extensions, certificate.public_key()
-        return certificate
-    except PARSE_ERRORS:
-        raise InvalidArgument(f"{field} contains a certificate that cannot be parsed", field=field) from None
-
-
 def read_certificates_der(text: str, field: str) -> list[bytes]:
     """Return the DER of all certificates in a PEM bundle. Raise InvalidArgument if any is malformed."""
     return [read_certificate_der(block, field) for label, block in blocks(text, field) if label == "CERTIFICATE"]

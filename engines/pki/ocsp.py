@@ -13,10 +13,12 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
+from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import freshness, keys, ledger, records
 from holdfast.engines.pki import x509_builder as certificates
+from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Issuer
 
 REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
@@ -50,8 +52,7 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
     if not revoked and await freshness.is_stale(view, settings, now):
         return _error_response(ocsp.OCSPResponseStatus.TRY_LATER)
     private = await records.load_private_key(view, issuer)
-    body = await ctx.compute(
-        _sign_response,
+    arguments = (
         request_der,
         issuer.certificate,
         private,
@@ -61,6 +62,10 @@ async def handle_request(ctx: HandlerContext, view: StorageView) -> Response:
         now,
         now + settings.ocsp_expiry_s if settings.ocsp_expiry_s else 0,
     )
+    if parse_ca(issuer.certificate).fast_key:
+        body = await ctx.compute(run_without_thread, _sign_response, *arguments)
+    else:
+        body = await ctx.compute(_sign_response, *arguments)
     return Response(raw=RawBody(content_type=CONTENT_TYPE, body=body))
 
 

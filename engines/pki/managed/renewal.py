@@ -6,11 +6,11 @@ from datetime import datetime
 
 import msgspec
 import structlog
-from cryptography import x509
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, label_of, mark_for_destruction
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.helpers.hour_index import correct_entry, due_entries, review_entries
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import effects
@@ -105,7 +105,7 @@ async def _renew(
             version = await issue_version(ctx, view, managed, private, current.tags)
         if version.not_after <= current.not_after and not _is_from_future(before, context.now):
             # Nobody receives this certificate, so hourly retries must not fill the mount with them.
-            view.delete(f"certs/{serial_key(x509.load_der_x509_certificate(version.certificate).serial_number)}")
+            view.delete(f"certs/{serial_key(parse_certificate(version.certificate).serial_number)}")
             if version.hsm and version.hsm not in before.hsm_keys:
                 mark_for_destruction(view, f"{label_of(before.id)}:{version.hsm.hex()}")
             raise FailedPrecondition(
