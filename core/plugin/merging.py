@@ -8,9 +8,11 @@ from __future__ import annotations
 import enum
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.generation import Generate
 from holdfast.core.plugin.names import paced, scan
@@ -165,9 +167,10 @@ async def group_with_ids(
     unassigned = await group_records(histories.changed, by_id)
 
     async def assign(view: StorageView, name: str) -> None:
-        for object_id in await load_ids(view, name):
-            if object_id in unassigned:
-                groups[name] |= unassigned.pop(object_id)
+        with suppress(BadRecord):  # its merge reports that
+            for object_id in await load_ids(view, name):
+                if object_id in unassigned:
+                    groups[name] |= unassigned.pop(object_id)
 
     async for name in paced(list(groups)):
         await assign(histories.other, name)

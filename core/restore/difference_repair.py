@@ -14,7 +14,7 @@ from holdfast.core.merge.planning import MergePlan, plan_merge
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
 from holdfast.core.plugin.merging import MergeContext, Step
-from holdfast.core.restore.differences import DIFFERENCES, DROPPED_PATH, Difference, DroppedPaths, delete_difference
+from holdfast.core.restore.differences import DIFFERENCES, DROPPED_PATH, Difference, DroppedRecords, delete_difference
 from holdfast.core.restore.records import PREFIX, Declarations
 from holdfast.storage.transaction import Transaction
 
@@ -117,8 +117,10 @@ async def _commit_plan(evaluation: Evaluation, digest: str, commit: Commit) -> b
         if plan.pages and not await plan.pages[-1].write(txn):
             return False
         if any(step is not Step.RETIRE for step, _ in plan.taken):
-            dropped = DroppedPaths(await txn.get(DROPPED_PATH))
-            dropped.discard(written for page in plan.pages for written in page.writes)
+            dropped = DroppedRecords(await txn.get(DROPPED_PATH))
+            for page in plan.pages:
+                for written, record in page.writes.items():
+                    dropped.discard(written, record)
             txn.put(DROPPED_PATH, dropped.encode())
         if not plan.remaining:
             await delete_difference(txn, digest)

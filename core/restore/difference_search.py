@@ -24,7 +24,7 @@ from holdfast.core.restore.differences import (
     REPLACED,
     TOKEN_STORE,
     Difference,
-    DroppedPaths,
+    DroppedRecords,
     core_stores,
     rules_of,
 )
@@ -62,7 +62,7 @@ class DifferenceSearch:
     tolerating_errors: Callable[[], AbstractContextManager[None]]
     add: Callable[[dict[str, bytes]], None]
     bytes_max: int
-    _dropped: DroppedPaths = field(init=False)
+    _dropped: DroppedRecords = field(init=False)
     _earlier: dict[tuple[str, str], list[tuple[Difference, ChangedObject]]] = field(init=False)
     """The open differences of the replaced state, by mount prefix and rule."""
 
@@ -73,7 +73,7 @@ class DifferenceSearch:
 
     async def run(self) -> None:
         """Compare every mount that either state, or an open difference, has."""
-        self._dropped = DroppedPaths(await self.replaced.begin().get(DROPPED_PATH))
+        self._dropped = DroppedRecords(await self.replaced.begin().get(DROPPED_PATH))
         self._earlier = defaultdict(list)
         for state in (self.replaced, self.snapshot):
             for scope in (await stored_namespaces(state.begin())).scopes():
@@ -120,9 +120,9 @@ class DifferenceSearch:
             difference = msgspec.structs.replace(
                 earlier, mount=mount, restored=self.now, age=earlier.age + 1, completed=completed
             )
-            self._dropped.discard(
-                f"{mount.prefix}/{path}" for path, record in changed.records.items() if record is None
-            )
+            async for path, record in paced(changed.records.items()):
+                if record is None:
+                    self._dropped.discard(f"{mount.prefix}/{path}", await self._read(self.replaced, mount, path))
             await self._keep(rule, difference, replace(changed, records={**base, **changed.records}))
 
     async def _keep(self, rule: MergeRule, difference: Difference, changed: ChangedObject) -> None:
@@ -145,13 +145,14 @@ class DifferenceSearch:
                 replaced = await self._read(self.replaced, mount, path)
                 restored = await self._read(self.snapshot, mount, path)
                 full_path = f"{mount.prefix}/{path}"
-                if replaced != restored and (replaced is not None or full_path not in self._dropped):
+                returns = replaced is None and restored is not None and self._dropped.includes(full_path, restored)
+                if replaced != restored and not returns:
                     changes[path] = replaced
                     size += len(path) + len(replaced or b"")
                 if restored is not None:
-                    self._dropped.discard([full_path])
+                    self._dropped.discard(full_path, restored)
                 elif replaced is not None:
-                    self._dropped.add(full_path)
+                    self._dropped.add(full_path, replaced)
             if size > self.bytes_max:
                 raise FailedPrecondition("too much has changed since the snapshot")
         return changes

@@ -4,13 +4,13 @@ Older releases ignore these records:
 
 local/restore/difference/<digest>    one object (`Difference`)
 local/restore/replaced/<digest>/<n>  its records in the replaced state, in parts
-local/restore-dropped                digests of the paths that restores removed, so that their return is not a revival
+local/restore-dropped                digests of the records that restores removed: their return is not a revival
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 
 import msgspec
@@ -37,7 +37,7 @@ _CORE_RULES = {TOKEN_STORE: (TOKENS,), _IDENTITY_STORE: (NAMED_KEYS,)}
 _PART_BYTES = 512 * 1024
 _DIGEST_BYTES = 8
 _DROPPED_MAX = 60_000
-"""Beyond this, the oldest paths are forgotten, and count as revived if they return."""
+"""Beyond this, the oldest records are forgotten, and count as revived if they return."""
 
 
 class Difference(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,30 +118,31 @@ def rules_of(plugins: Declarations, mount: MountRef) -> Sequence[MergeRule]:
     return [rule for rule in _CORE_RULES.get(mount.type) or plugins.hooks(mount).merge_rules if rule.after_restore]
 
 
-class DroppedPaths:
-    """The storage paths that a state lacks because of a restore, and not because someone deleted them."""
+class DroppedRecords:
+    """The records that a state lacks because of a restore, and not because someone deleted them."""
 
     def __init__(self, record: bytes | None) -> None:
         record = record or b""
         starts = range(0, len(record), _DIGEST_BYTES)
         self._digests = dict.fromkeys(record[start : start + _DIGEST_BYTES] for start in starts)
 
-    def __contains__(self, path: str) -> bool:
-        return _digest(path) in self._digests
+    def includes(self, path: str, record: bytes) -> bool:
+        """Return whether a restore removed this record, and not another with its path."""
+        return _digest(path, record) in self._digests
 
-    def add(self, path: str) -> None:
-        """Note that a restore removes a path."""
-        self._digests[_digest(path)] = None
+    def add(self, path: str, record: bytes) -> None:
+        """Note that a restore removes a record."""
+        self._digests[_digest(path, record)] = None
 
-    def discard(self, paths: Iterable[str]) -> None:
-        """Forget paths that exist again."""
-        for path in paths:
-            self._digests.pop(_digest(path), None)
+    def discard(self, path: str, record: bytes | None) -> None:
+        """Forget a record that exists again, or that someone had deleted."""
+        if record is not None:
+            self._digests.pop(_digest(path, record), None)
 
     def encode(self) -> bytes:
         """Return the record."""
         return b"".join(list(self._digests)[-_DROPPED_MAX:])
 
 
-def _digest(path: str) -> bytes:
-    return hashlib.sha256(path.encode(errors="surrogatepass")).digest()[:_DIGEST_BYTES]
+def _digest(path: str, record: bytes) -> bytes:
+    return hashlib.sha256(path.encode(errors="surrogatepass") + b"\0" + record).digest()[:_DIGEST_BYTES]

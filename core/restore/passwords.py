@@ -19,7 +19,7 @@ from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDo
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.restore.records import PREFIX, ChangedPassword, Declarations, fingerprint
 from holdfast.core.shares.queue import Tenant
-from holdfast.proto.errors import Fatal, HoldfastError, Sealed, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Sealed, Unavailable
 from holdfast.storage.transaction import Transaction
 
 _TIMEOUT_S = 8.0
@@ -51,7 +51,10 @@ class PasswordRepair:
         newer = records.decoded(declared.record_type, self._change.newer)
         restored = await self._stored(txn)
         if newer is not None and declared.adopt is not None:
-            await declared.adopt(ctx, view, name, restored, newer)
+            is_testable = declared.served is not None or declared.verify is not None
+            is_stored = fingerprint(declared, newer) == self._change.restored and not declared.pending(newer)
+            if is_testable or not is_stored:  # adopting it again would undo the cleanup of its predecessor
+                await declared.adopt(ctx, view, name, restored, newer)
         elif declared.rotate is not None:
             await declared.rotate(ctx, view, name, restored)
         if declared.served is not None:
@@ -59,6 +62,10 @@ class PasswordRepair:
         if declared.verify is not None:
             async with self._calling():
                 await declared.verify(await self._stored(txn), Deadline(_TIMEOUT_S))
+        elif newer is not None:
+            return await self._conclude(
+                txn, FailedPrecondition("its plugin has no such test"), "the newer key is stored"
+            )
         txn.delete(self._path)
         return ""
 

@@ -170,7 +170,7 @@ async def _choose_action(plugins: Declarations, txn: Transaction, change: Change
     newer = records.decoded(declared.record_type, change.newer)
     if declared.account(stored) != declared.account(newer):
         return Action.MANUAL, f"it used another account after the snapshot: {reset}"
-    if declared.served is not None and fingerprint(declared, newer) == change.restored:
+    if declared.verify is None and fingerprint(declared, newer) == change.restored:
         return Action.ADOPT, "no login has confirmed its password"
     return Action.ADOPT, "its password changed after the snapshot"
 

@@ -128,6 +128,12 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     ) -> None:
         await self._threads(self._directory.set_password, system, role.username, role.dn, password, until)
 
+    async def _test_login(self, ctx: HandlerContext, view: StorageView, role: StaticRole, until: Deadline) -> None:
+        await super()._test_login(ctx, view, role, until)
+        was_just_set = role.rotated == ctx.now.timestamp()
+        if (await self._system(view, role)).schema == "ad" and not was_just_set:
+            raise FailedPrecondition("Active Directory also accepts a replaced password for a while")
+
     async def _log_in(self, system: Config, role: StaticRole, until: Deadline) -> None:
         await self._threads(self._directory.log_in, system, role.username, role.dn, role.password, until)
 

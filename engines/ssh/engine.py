@@ -44,6 +44,7 @@ from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import authorities, default_ca, issuers, keys, zero_address
 from holdfast.engines.ssh import otp as passwords
 from holdfast.engines.ssh.default_ca import KEY_BITS, KEY_TYPE, PEM_BYTES_MAX
+from holdfast.engines.ssh.merging import MERGE_RULES
 from holdfast.engines.ssh.otp import PasswordRole
 from holdfast.engines.ssh.role import (
     CA_ROLE_FIELDS,
@@ -133,6 +134,7 @@ class SshEngine:
     """The SSH engine. All its state is in the storage view."""
 
     type = "ssh"
+    merge_rules = MERGE_RULES
     help = "SSH certificates and one-time passwords, compatible with Vault's SSH engine."
     presentation = EnginePresentation(
         response_fields=(

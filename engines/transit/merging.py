@@ -49,8 +49,8 @@ async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
 
     groups = await group_with_ids(histories, by_name=(_LIVE, _DELETED), by_id=(_MATERIAL,), load_ids=load_ids)
     for name, changed in groups.items():
-        key = store.decode_key(changed.get(_LIVE + name))
-        if key is not None and histories.is_deleted(_DELETED + name):  # the serving history is about to purge it
+        was_recovered = histories.is_deleted(_DELETED + name)
+        if was_recovered and (key := store.decode_key(changed.get(_LIVE + name))):  # the serving history may purge it
             for number in key.versions:
                 changed[_material_path(key, number)] = await histories.other.get(_material_path(key, number))
         yield ChangedObject(name=name, path=_LIVE + name, records=changed)

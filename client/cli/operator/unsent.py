@@ -85,8 +85,8 @@ def apply(app: App, path: str, force: bool, yes: bool, recover_as: str = "") -> 
     """Re-apply unsent changes at the primary.
 
     PATH limits the changes to those at or below it. Changes that have a conflict are skipped and listed, and the
-    exit code is then 2. No flag overwrites a key: where both clusters created the same version, the primary's stays, and
-    -recover-as stores the other key, disabled.
+    exit code is then 2. No flag overwrites a key: where both clusters created the same version, the primary's stays,
+    and -recover-as stores the other key, disabled.
 
     \b
     Examples:

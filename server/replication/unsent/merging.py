@@ -5,12 +5,14 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
+from functools import partial
 
 import msgspec
 
 from holdfast.core.merge.draft import Draft
 from holdfast.core.merge.planning import plan_merge
-from holdfast.core.plugin.merging import ChangedObject, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.merging import ChangedObject, Merge, MergeContext, MergeRule, Records, Step
 from holdfast.core.plugin.names import paced
 from holdfast.server.replication.unsent.change import Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
@@ -21,6 +23,10 @@ _COMPLETED = "merged"
 
 _ONCE = (Step.ADOPT, Step.RECOVER)
 _REMEDIES = {Step.RECOVER: ": the primary's stays, and `unsent apply -recover-as=NAME PATH` recovers the other"}
+
+
+async def _report(problem: str, merge: Merge) -> None:
+    merge.propose(Step.MANUAL, problem)
 
 
 class MergedArea:
@@ -45,9 +51,14 @@ class MergedArea:
         histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
         for rule in self._rules:
             owned = {path: record for path, record in histories.changed.items() if rule.owns(path)}
-            if owned:
+            if not owned:
+                continue
+            try:
                 async for changed in rule.split(replace(histories, changed=owned)):
                     yield rule, changed
+            except BadRecord as error:  # it must not hide the other changes
+                unreadable = ChangedObject(name=rule.owned[0], path="", records={})
+                yield replace(rule, merge=partial(_report, error.message)), unreadable
 
     async def plan_other_records(self, txn: Transaction) -> Plan | None:
         """Plan to copy the records that no rule merges."""

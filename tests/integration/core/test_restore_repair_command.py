@@ -47,3 +47,28 @@ def test_one_command_repairs_a_restore(nodes: int, tmp_path: Path) -> None:
         holdfast("write -force auth/ldap/config/rotate-root")
         assert "Nothing" in holdfast("operator attention")
         assert "Nothing" in holdfast(f"{REPAIR} -yes")
+
+
+def test_keys_change_and_affect_the_exit_code_only_with_their_flags(tmp_path: Path) -> None:
+    with running_cluster(1) as running:
+        holdfast = Holdfast(running)
+        holdfast("secrets enable transit")
+        holdfast("write -force transit/keys/orders")
+        token = holdfast.json("token create")["auth"]["client_token"]
+        holdfast(f"operator raft snapshot save {tmp_path}/night")
+        holdfast(f"token revoke {token}")
+        for path in ("orders/rotate", "wanted", "unwanted"):
+            holdfast(f"write -force transit/keys/{path}")
+        ciphertext = holdfast.json("write transit/encrypt/orders plaintext=aGk=")["data"]["ciphertext"]
+        holdfast(f"operator raft snapshot restore -yes {tmp_path}/night")
+        holdfast("write -force transit/keys/orders/rotate")
+
+        assert "transit/keys/wanted" in holdfast(f"{REPAIR} -yes")
+        assert len(holdfast.json(f"{REPAIR} -yes -dismiss")["differences"]) == 4
+        holdfast(f"{REPAIR} -yes -keep-restored -prefix=transit/keys/unwanted")
+        (remaining,) = holdfast.json(f"{REPAIR} -yes -adopt-keys -retire-revived", code=2)["differences"]
+        holdfast(f"{REPAIR} -yes -recover-as=later -prefix={remaining['path']}")
+        holdfast("write transit/versions/later/2 enabled=true")
+        assert "aGk=" in holdfast(f"write transit/decrypt/later ciphertext={ciphertext}")
+        assert "unwanted" not in holdfast("list transit/keys")
+        assert "Nothing" in holdfast(f"{REPAIR} -yes")

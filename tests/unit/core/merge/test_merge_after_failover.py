@@ -144,6 +144,16 @@ async def test_transformation_keeps_its_alphabet_beside_another_with_that_name()
         assert await sites.paris.ask("update", "transform/decode/r", request) == {"decoded_value": "12345678"}
 
 
+async def test_ssh_ca_of_the_old_primary_becomes_a_further_issuer() -> None:
+    sites = await start("ssh", "ssh/roles/r", key_type="ca", allow_user_certificates=True)
+    for node in (sites.london, sites.paris):
+        await node.ask("update", "ssh/config/ca", {"key_type": "ed25519"})
+    serving = await sites.paris.ask("read", "ssh/config/ca")
+    await sites.unsent.apply("ssh", force=True)
+    assert await sites.paris.ask("read", "ssh/config/ca") == serving
+    assert len((await sites.paris.ask("list", "ssh/issuers"))["keys"]) == 2
+
+
 async def test_totp_key_is_not_overwritten() -> None:
     key = {"generate": True, "issuer": "shop", "account_name": "ann", "qr_size": 0}
     sites = await start("totp", "totp/keys/other", **key)

@@ -7,15 +7,18 @@ import pytest
 from support.restored_sites import read, repair, reported, restore, run_with_plugins, save
 from support.samples import aws as aws_samples
 from support.samples import gcp as gcp_samples
+from support.samples.ldap import FakeDirectory
 from support.simulated_sites import Site
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp import GcpMethod
 from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.side_effects import LoginRejected
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.gcp import GcpEngine
 from holdfast.engines.kv.rotation import runner
+from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.server import plugins
@@ -61,7 +64,10 @@ async def check_repair_returns_to_the_present(site: Site, snapshot: bytes, paths
     present = await save(site)
     await restore(site, snapshot)
     assert await reported(site) == paths
-    assert not await repair(site)
+    for _ in range(2):
+        assert all("cannot be tested" in warning for warning in await repair(site))
+        assert await reported(site) == [path for path in paths if "static-roles" not in path]
+    await repair(site, dismiss=True)
     repaired = await save(site)
     for state in (present, repaired):  # an older password is reported in only one direction
         await restore(site, state)
@@ -112,6 +118,31 @@ def test_google_keys_and_accounts_are_adopted() -> None:
         await check_repair_returns_to_the_present(site, snapshot, paths)
 
     run_with_plugins(test, lambda: GcpEngine(gcp_samples.FakeGoogle()))
+
+
+@pytest.mark.parametrize(
+    ("schema", "is_reset", "remains"), [("ad", False, True), ("ad", True, False), ("openldap", False, False)]
+)
+def test_active_directory_confirms_only_a_fresh_password(schema: str, is_reset: bool, remains: bool) -> None:
+    rejected = []
+
+    class Directory(FakeDirectory):
+        def log_in(self, config: Any, username: str, dn: str, password: str, until: Any) -> None:
+            if password in rejected:
+                raise LoginRejected(FailedPrecondition("wrong password"))
+
+    async def test(site: Site) -> None:
+        await site.write("sys/mounts/ldap", type="ldap")
+        await site.write("ldap/config", url="ldaps://127.0.0.1:1", binddn="cn=admin", bindpass="secret", schema=schema)
+        snapshot = await save(site)
+        await site.write("ldap/static-role/app", username="app", dn="cn=app", rotation_period="24h")
+        if is_reset:
+            rejected.append((await read(site, "ldap/static-cred/app"))["password"])
+        await restore(site, snapshot)
+        await repair(site)
+        assert bool(await reported(site)) == remains
+
+    run_with_plugins(test, lambda: LdapEngine(Directory()))
 
 
 def test_leased_certificate_is_revoked() -> None:

@@ -1,0 +1,30 @@
+"""Corrections of how keys are recovered after a failover or a restore."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="unsent keys",
+        change="`unsent list` shows each key, issuer and certificate revocation as its own change. `unsent apply` adds"
+        " new versions and revocations without `-force`, and no flag overwrites key material",
+        action="Recover a colliding key with `-recover-as`",
+        reason="safety",
+        check="your failover procedure",
+    ),
+    Correction(
+        area="keys after a restore",
+        change="A restore retains the later keys for `snapshot repair`, and lists the keys and credentials that it"
+        " revived. `attention` has an item until they are resolved",
+        action="After a restore, run the repair with `-adopt-keys` and `-retire-revived`, or with `-keep-restored`",
+        reason="safety",
+        check="your restore procedure",
+    ),
+    Correction(
+        area="untested credentials after a restore",
+        change="`snapshot repair` stores a newer cloud key or Active Directory static password, but keeps its finding"
+        " and exits with 2, because no login confirms it",
+        action="Rotate the credential, or test it yourself and use `-dismiss`",
+        reason="safety",
+        check="your restore procedure",
+    ),
+)
