@@ -1,6 +1,7 @@
 """All mutants."""
 
 from mutants import (
+    authorities,
     azure_guarantees,
     azure_vaults,
     batched_reads,
@@ -72,6 +73,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *workers.MUTANTS,
     *remote_writes.MUTANTS,
     *engines.MUTANTS,
+    *authorities.MUTANTS,
     *azure_guarantees.MUTANTS,
     *restores.MUTANTS,
     *reversals.MUTANTS,

@@ -25,10 +25,10 @@ _TESTS = ("--no-skips", "tests/integration/differential/test_histories.py", "-k"
 _NODE_MODULES = "tests/clients/node/node_modules"
 
 
-def is_found(copy: Copy, mutant: Mutant) -> bool:
+def is_found(copy: Copy, mutant: Mutant, tests: tuple[str, ...] = _TESTS) -> bool:
     """Run seeds until one fails, and print the result."""
     with copy.mutated(mutant):
-        test = copy.first_failure(_TESTS, BASELINE_TIMEOUT_S)
+        test = copy.first_failure(tests, BASELINE_TIMEOUT_S)
     if not test:
         print(f"{mutant.name}: SURVIVED {SEEDS_MAX} seeds", flush=True)
         return False

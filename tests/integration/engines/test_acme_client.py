@@ -11,9 +11,10 @@ import hvac
 import pytest
 from cryptography import x509
 from support.dns_server import DnsServer
+from support.http_node import Node
 from support.hvac_clients import hvac_client
 from support.prerequisites import require
-from support.running import Running
+from support.running import Running, eventually
 
 
 @dataclass
@@ -99,3 +100,43 @@ def test_wildcard_certificate_is_issued_by_dns_challenge(lego: Lego) -> None:
     assert made.extensions.get_extension_for_class(x509.SubjectAlternativeName).value.get_values_for_type(
         x509.DNSName
     ) == ["*.example.com"]
+
+
+@pytest.mark.slow
+@pytest.mark.requires("root")
+def test_lego_renews_in_two_regions_before_and_after_a_promotion(names: DnsServer, tmp_path: Path) -> None:
+    domain = "regions.example.com"
+    address = "127." + ".".join(str(1 + secrets.randbelow(250)) for _ in range(3))
+    names.records[domain, "A"] = [address]
+    serials = set()
+
+    def obtain(node: Node, *command: str) -> None:
+        url = f"https://127.0.0.1:{node.port}/v1/pki/acme/"
+        assert node.read("pki/acme/directory")["newOrder"].startswith(url)
+        lego = Lego(f"{url}directory", node.root, Path(node.ca), names)
+        lego("--http", "--http.port", f"{address}:80", *command, domain=domain)
+        serials.add(lego.certificate(domain).serial_number)
+
+    def accepts_writes(node: Node) -> bool:
+        return node.accepts("POST", "/v1/pki/roles/probe", {})
+
+    renew = ("renew", "--no-random-sleep")
+    with Node(tmp_path / "london") as london, Node(tmp_path / "paris") as paris:
+        london.write("sys/mounts/pki", type="pki")
+        london.write("pki/root/generate/internal", common_name="Example Root", key_type="ec", ttl="600h")
+        london.ok("POST", "/v1/pki/config/cluster", {"path": f"https://127.0.0.1:{london.port}/v1/pki"})
+        london.write("pki/config/acme", enabled=True, dns_resolver=names.address, allowed_addresses="127.0.0.0/8")
+        obtain(london, "run")
+        london.run("operator", "replication", "enable-primary")
+        token = london.run("operator", "replication", "secondary-token", "-performance", "paris")
+        paris.run("operator", "replication", "enable-secondary", "-performance", "-", stdin=token)
+        eventually(lambda: accepts_writes(paris), "paris follows")
+        paris.ok("POST", "/v1/pki/config/cluster", {"path": f"https://127.0.0.1:{paris.port}/v1/pki"})
+        obtain(paris, "run")
+        for node in (london, paris):
+            obtain(node, *renew)
+        paris.run("operator", "replication", "promote", "-performance")
+        eventually(lambda: accepts_writes(paris) and accepts_writes(london), "london follows")
+        for node in (london, paris):
+            obtain(node, *renew)
+    assert len(serials) == 6

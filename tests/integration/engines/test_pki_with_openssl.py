@@ -11,7 +11,7 @@ import hvac
 import pytest
 from support.hvac_clients import hvac_client
 from support.prerequisites import require
-from support.running import Running
+from support.running import Running, eventually
 
 
 @pytest.fixture
@@ -86,3 +86,19 @@ def test_certificate_passes_strict_tls_verification_until_revoked(client: hvac.C
     )
     assert done.returncode != 0
     assert "certificate revoked" in done.stderr
+
+
+@pytest.mark.parametrize("path", ["ca/pem", "cert/ca"])
+def test_if_modified_since_applies_on_a_mount_that_passes_it_through(client: hvac.Client, path: str) -> None:
+    def fetch(year: int) -> int:
+        headers = {"If-Modified-Since": f"Thu, 01 Jan {year} 00:00:00 GMT"}
+        url = f"{client.url}/v1/root/{path}"
+        return client.session.get(url, headers=headers, verify=client.session.verify).status_code
+
+    assert [fetch(2099), fetch(2099)] == [200, 200]
+    client.sys.tune_mount_configuration("root", passthrough_request_headers=["If-Modified-Since"])
+    eventually(lambda: fetch(2099) == 304, "the serving process has seen the certificate")
+    assert fetch(2015) == 200
+    client.write("root/root/rotate/internal", common_name="Next", key_type="ec")
+    client.write("root/root/replace")
+    assert fetch(2099) == 200

@@ -39,6 +39,32 @@ async def work(node: CoreNode) -> None:
             pass
 
 
+async def run_periodic_work(node: CoreNode) -> None:
+    """Run one period of the engine's work."""
+    periodic = node.periodic_work(PkiEngine())
+    await periodic.step()
+    node.time += PkiEngine.period_s
+    while await periodic.step():
+        pass
+
+
+async def empty_pki() -> CoreNode:
+    node = await CoreNode(engines=[PkiEngine()]).bootstrap()
+    await node.ask("update", "sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+    await node.ask("update", "pki/roles/r", WEB | {"ttl": "1h"})
+    return node
+
+
+async def import_ca(node: CoreNode, *pems: str) -> str:
+    """Import certificates and keys, and return the path of the first issuer within the mount."""
+    imported = await node.ask("update", "pki/config/ca", {"pem_bundle": "".join(pems)})
+    return f"issuer/{imported['imported_issuers'][0]}"
+
+
+def crl_number(found: x509.CertificateRevocationList) -> int:
+    return found.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
+
+
 async def crl(node: CoreNode, path: str = "crl") -> x509.CertificateRevocationList:
     answer = await node.core.handle(node.request("read", f"pki/{path}", token=""))
     assert answer.raw is not None

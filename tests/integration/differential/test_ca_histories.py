@@ -1,0 +1,42 @@
+"""Random histories of CAs, on Holdfast and on Vault. Run more with `make compare-ca-histories`."""
+
+import http.client
+import os
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing
+
+import pytest
+from support.ca_histories.history import History
+from support.servers.vault_server import vault_server
+
+pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
+
+_FIRST, _, _LAST = os.environ.get("HOLDFAST_HISTORY_SEEDS", "6").rpartition(":")
+SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+
+
+@pytest.fixture(scope="module")
+def vault_address() -> Iterator[str]:
+    with vault_server() as server:
+        yield server.address.removeprefix("http://")
+
+
+@pytest.fixture(scope="module")
+def counts() -> Iterator[Counter[str]]:
+    counts: Counter[str] = Counter()
+    yield counts
+    print(f"\nsituations: {counts.most_common()}")
+
+
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=pytest.mark.vault_mode(seed % 2 == 0)) for seed in SEEDS])
+async def test_chains_match_vault_and_revocations_are_published(
+    seed: int, vault_address: str, counts: Counter[str]
+) -> None:
+    with closing(http.client.HTTPConnection(vault_address, timeout=120)) as vault:
+        history = History(seed, vault, counts)
+        try:
+            await history.run()
+        except Exception:
+            print(*history.steps, sep="\n")
+            raise

@@ -1,0 +1,30 @@
+"""Checks that random histories of CAs find known faults in chains and revocations: `make mutants-ca-histories`."""
+
+import argparse
+import os
+import secrets
+import sys
+import tempfile
+from pathlib import Path
+
+from mutants.authorities import MUTANTS
+from mutants.run import Copy
+from mutants.vault_comparison import SEEDS_MAX, is_found
+
+_TESTS = ("--no-skips", "tests/integration/differential/test_ca_histories.py")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("seed", type=int, nargs="?", default=secrets.randbelow(10**6), help="default: random")
+    first = parser.parse_args().seed
+    print(f"searching from SEED={first}", flush=True)
+    os.environ["HOLDFAST_HISTORY_SEEDS"] = f"{first}:{first + SEEDS_MAX - 1}"
+    with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
+        copy = Copy(Path(folder), seeds=0)
+        results = [is_found(copy, mutant, _TESTS) for mutant in MUTANTS]
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

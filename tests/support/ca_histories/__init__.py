@@ -1,0 +1,1 @@
+"""Random histories of a company's CAs, on Holdfast and on Vault."""
