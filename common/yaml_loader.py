@@ -62,9 +62,13 @@ class BoundedLoader(yaml.SafeLoader):
             raise _error("invalid date, number or tagged value; quote it if it is text", node.start_mark) from None
 
 
+def _construct_text(loader: BoundedLoader, node: Any) -> str:
+    return str(loader.construct_scalar(node))
+
+
 # Go's libraries, and so Helm, write the values "=" and "<<" without quotes. PyYAML gives them tags that it cannot load.
-BoundedLoader.add_constructor("tag:yaml.org,2002:value", BoundedLoader.construct_yaml_str)
-BoundedLoader.add_constructor("tag:yaml.org,2002:merge", BoundedLoader.construct_yaml_str)
+BoundedLoader.add_constructor("tag:yaml.org,2002:value", _construct_text)
+BoundedLoader.add_constructor("tag:yaml.org,2002:merge", _construct_text)
 
 
 def load_yaml(text: str, loader: type[BoundedLoader] = BoundedLoader) -> Any:
