@@ -5,7 +5,7 @@ import random
 import shutil
 import time
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +13,7 @@ import pytest
 from support.self_initializing import Nodes, avoid_slow_work
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.proto.errors import Conflict, Unavailable
 from holdfast.server.node import Node
 from holdfast.server.snapshots import schedule, target_thread
 
@@ -66,14 +67,21 @@ class Site(Nodes):
             while True:
                 for number in self.running:
                     if (await self.read_status(number))["ready"]:
-                        await self.call("secret/data/kept", "update", at=number, data={"a": "1"})
+                        await self.call_when_served("secret/data/kept", "update", at=number, data={"a": "1"})
                         return number
                 await asyncio.sleep(self.poll_s)
 
+    async def call_when_served(self, path: str, operation: str = "read", *, at: int, **data: Any) -> Any:
+        """Retry as a client does, for example during an election."""
+        for _ in range(90):
+            with suppress(Unavailable, Conflict):
+                return await self.call(path, operation, at=at, **data)
+            await asyncio.sleep(1)
+        pytest.fail(str(await self.read_status(at)))
+
     async def check_write_is_served(self) -> None:
         for number in self.running:
-            await self.wait_status(number, lambda status: status["ready"] and status["quorum_contact_age_ms"] < 500)
-            assert (await self.call("secret/data/kept", at=number))["data"] == {"a": "1"}
+            assert (await self.call_when_served("secret/data/kept", at=number))["data"] == {"a": "1"}
 
 
 @asynccontextmanager

@@ -164,5 +164,15 @@ async def test_quorum_recovery_is_advised_before_a_restore_and_works(tmp_path: P
         await site.start(2, 0, 1)
         await site.wait_advice(1, "holdfast operator raft join n1")
         await site.wait_ready(0)
-        await site.call("sys/storage/raft/join", "update", at=2, **site.members[1])
+        await site.call_when_served("sys/storage/raft/join", "update", at=2, **site.members[1])
+        await site.check_write_is_served()
+
+
+@virtual
+async def test_founder_is_replaced_with_another_machine(tmp_path: Path) -> None:
+    async with new_site(tmp_path, 2) as site:
+        await grow_from_one_node(site, "initial_members")
+        await site.call_when_served("sys/storage/raft/remove-peer", "update", at=1, server_id="n0")
+        await site.wait_advice(0, "was removed")
+        await site.lose(0)
         await site.check_write_is_served()
