@@ -29,7 +29,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -180,6 +180,14 @@ compare-histories: dev ## run SEEDS=200 random histories of logins, tokens and t
 reversals: SEEDS = 200
 reversals: dev ## reverse ciphertexts, encoded values and identity tokens after random changes, for SEEDS=200 (SEEDS=17:17 repeats seed 17)
 	@HOLDFAST_REVERSAL_SEEDS=$(SEEDS) $(PYTEST) tests/property/*/test_*_reversal.py
+
+compare-ca-histories: SEEDS = 200
+compare-ca-histories: dev ## run SEEDS=200 random histories of CAs and revocations on Holdfast and on real Vault (SEEDS=17:17 repeats seed 17)
+	@HOLDFAST_HISTORY_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m slow tests/integration/differential/test_ca_histories.py
+
+mutants-ca-histories: SEED =
+mutants-ca-histories: dev ## inject known chain and revocation faults, and check that compare-ca-histories finds each from random seeds (SEED=17 starts there)
+	@PYTHONPATH=tests $(BIN)/python -m mutants.ca_histories $(SEED)
 
 compare-releases: SEEDS = 10
 compare-releases: dev ## compare the build's behavior with the last release's for SEEDS=10 (SEEDS=17:17 AREAS="kv pki" repeats a part; OLDER=0.5.0 NEWER=0.6.0)

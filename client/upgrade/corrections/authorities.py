@@ -121,7 +121,8 @@ CORRECTIONS = (
     ),
     Correction(
         area="certificate URLs",
-        change="An issuer with templating but no URLs uses the mount's. A template that would not be expanded is rejected",
+        change="An issuer with templating but no URLs uses the mount's. A template that would not be expanded is"
+        " rejected",
         action="Enable templating in the write that sets a template. Reissue certificates that lack valid URLs",
         reason="Vault",
         check=find_wrong_urls,
@@ -160,7 +161,7 @@ CORRECTIONS = (
     ),
     Correction(
         area="extended key usages",
-        change="In Vault mode, a name with a prefix or an underscore, such as `ExtKeyUsageOCSPSigning`, grants no usage",
+        change="In Vault mode, a name with a prefix or an underscore, such as `ExtKeyUsageOCSPSigning`, is ignored",
         action="If the usage is intended, write it like `OCSPSigning`",
         reason="Vault",
         check=find_prefixed_usages,

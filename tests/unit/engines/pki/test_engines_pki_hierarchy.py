@@ -80,6 +80,7 @@ async def test_template_without_templating_is_rejected(path):
 
 
 @pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
 async def test_replace_selects_the_rotated_root():
     node = await pki()
     request = {"common_name": "Next", "key_type": "ec"}
