@@ -289,5 +289,5 @@ async def test_new_cluster_keeps_backups_of_another(tmp_path: Path) -> None:
         await nodes.start(0, snapshots={"target": "backups", "keep": 1, "keep_for": "1s"})
         await nodes.call("sys/init", "update")
         await nodes.wait_status(0, lambda _: len(list(foreign.parent.glob("*.hfsnap"))) == 2)
-        await nodes.running[0]._schedule._remove_old()
+        await nodes.running[0]._schedule._remove_old(just_saved="")
     assert foreign.read_text() == "old"
