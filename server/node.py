@@ -497,10 +497,14 @@ class Node:
         if self._backup_target is not None:
             self._loops.append(loop("backup target", self._backup_target.step))
         if self._peer_certificate is not None:
-            renew = partial(self._peer_certificate.step, self._network.reload_certificates)
+            renew = partial(self._peer_certificate.step, self._use_renewed_certificate)
             self._loops.append(loop("peer certificate", renew))
         if self._config.cluster.retry_join:
             self._loops.append(loop("join", self._automatic_join.step))
+
+    def _use_renewed_certificate(self) -> None:
+        self._network.reload_certificates()  # even if another file fails the checks of a full reload
+        self._certificates.reload()
 
     def _plan_initialization(self) -> None:
         """Create the loop by which a new cluster initializes itself."""

@@ -205,3 +205,12 @@ async def test_disabling_the_method_keeps_a_previous_key_that_was_configured_aga
     await node.ask("update", *provider.config("gcp"))
     await node.ask("delete", "sys/auth/gcp")
     assert provider.keys == {"old", "new"}
+
+
+async def test_previous_key_is_deleted_after_a_fast_clock_is_corrected(provider: Provider) -> None:
+    node = await configured(provider, "azure")
+    await rotate(node, "azure")
+    node.time -= 1e7
+    for _ in range(2):
+        await run_periodic(node, "azure")
+    assert provider.keys == {"new"}

@@ -1,14 +1,23 @@
 """Schedules resume after a fast clock has stored their times. The simulation of wrong clocks has further ones."""
 
+import os
+from datetime import UTC, datetime
+
 import pytest
 from cryptography import x509
 from support.node.engines import mounted_node
 
+from holdfast.auth.kerberos import KerberosMethod
 from holdfast.core.background import schedule_review
+from holdfast.core.plugin.conformance.memory import MemoryView
+from holdfast.core.plugin.helpers.due_index import DELAY_S_MAX, due_at, review_due
+from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.pki import PkiEngine
+from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 
 YEAR_S = 365 * 86400
+NOW = datetime(2030, 1, 1, tzinfo=UTC)
 
 
 async def test_new_leader_reviews_every_page_of_an_index(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -49,3 +58,23 @@ async def test_oidc_key_rotates_one_period_after_the_correction() -> None:
             pass
     after = await node.respond("read", "identity/oidc/.well-known/keys")
     assert after.raw != before.raw
+
+
+async def test_retry_is_brought_forward_with_its_last_error() -> None:
+    late = due_at(NOW.timestamp() + YEAR_S, "config", "root")
+    view = MemoryView()
+    view.put(late, b"refused")
+    context = PeriodicContext(NOW, os.urandom, review=lambda _view, _folder, correct: correct(late.partition("/")[2]))
+    assert await review_due(context, view, {})
+    assert await view.get(late) is None
+    assert await view.get(due_at(NOW.timestamp() + DELAY_S_MAX, "config", "root")) == b"refused"
+
+
+@pytest.mark.parametrize("may_purge", [False, True])
+@pytest.mark.parametrize(("plugin", "path"), [(KerberosMethod, "used/1-a"), (TransformEngine, "due/1/token:cards/a")])
+async def test_expired_entry_is_removed_only_without_a_hold(plugin: type, path: str, may_purge: bool) -> None:
+    view = MemoryView()
+    view.put(path, b"1")
+    view.commit()
+    await plugin().periodic(PeriodicContext(NOW, os.urandom, may_purge=may_purge), view)
+    assert (await view.get(path) is None) == may_purge

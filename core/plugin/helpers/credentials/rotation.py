@@ -178,7 +178,7 @@ class Rotation(Generic[R, S]):
 
     async def _correct_times(self, view: StorageView, name: str, now: float) -> float:
         """Implement `due_index.Correct`. A last rotation in the future counts as now, so rotation windows hold."""
-        role: R | None = await find(view, f"{self.folder}/{name}", self.kind)
+        role = await find(view, f"{self.folder}/{name}", self.kind)
         if role is None:
             return 0
         corrected = msgspec.structs.replace(
@@ -193,7 +193,7 @@ class Rotation(Generic[R, S]):
         elif corrected.reapply_at:
             due = min(due, corrected.reapply_at)
         if not is_ahead(role.due, due):
-            return role.due
+            return float(role.due)
         self._store(view, name, role, msgspec.structs.replace(corrected, due=due))
         return due
 

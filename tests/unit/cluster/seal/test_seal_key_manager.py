@@ -71,6 +71,17 @@ async def test_key_rotates_at_its_interval() -> None:
         assert rotations == ["age", "age"]
 
 
+async def test_key_from_the_future_rotates_once() -> None:
+    async with open_node() as (consensus, manager, _):
+        clock = Clock()
+        keeper = keeper_of(consensus, manager, clock)
+        await set_policy(consensus, manager, KeyPolicy(interval_s=7200, reencrypt=False))
+        clock.now_s -= 1e7
+        for _ in range(3):
+            await keeper.step()
+        assert key_term(manager).term == 2
+
+
 async def test_key_rotates_before_encryption_limit() -> None:
     async with open_node() as (consensus, manager, _):
         rotations: list[str] = []
