@@ -47,7 +47,7 @@ def test_read_of_a_secret_is_audited_with_the_certificate(tmp_path: Path) -> Non
             message = kv_pb2.GetRequest(mount="secret", path="db")
             kv_pb2_grpc.KvServiceStub(channel).Get(message, metadata=[("x-holdfast-token", running.token)])
 
-        entries = [json.loads(line)["request"] for line in log.read_text().splitlines()]
+        entries = [json.loads(line).get("request", {}) for line in log.read_text().splitlines()]
         serial = str(x509.load_pem_x509_certificate(certificate.read_bytes()).serial_number)
         reads = [entry for entry in entries if entry.get("path") == "secret/data/db"]
         assert [read.get("client_certificate_serial_number") for read in reads] == [serial] * 10

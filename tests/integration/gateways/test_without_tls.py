@@ -105,7 +105,7 @@ def write(client: hvac.Client, path: str, **data: Any) -> dict[str, Any]:
 
 
 def check_identity_token_of_another_node(leader: hvac.Client, follower: hvac.Client) -> None:
-    """Check that each node accepts the other's identity tokens, although their default issuers differ."""
+    """Check that each node accepts the other's identity tokens."""
     write(leader, "identity/oidc/key/app", allowed_client_ids="*")
     write(leader, "identity/oidc/role/app", key="app")
     write(leader, "sys/policies/acl/app", policy='path "identity/oidc/token/app" { capabilities = ["read"] }')
@@ -133,6 +133,7 @@ def test_pods_form_a_cluster_and_advertise_their_current_addresses(pods: Pods) -
             response = requests.get(f"{second.url}/v1/sys/mounts", headers=headers, timeout=60)
             assert (response.status_code, response.url) == (200, f"{first.url}/v1/sys/mounts")
             assert first.secrets.identity.read_well_known_configurations()["issuer"] == f"{first.url}/v1/identity/oidc"
+            assert second.secrets.identity.read_well_known_configurations()["issuer"] == f"{first.url}/v1/identity/oidc"
             check_identity_token_of_another_node(first, second)
 
             report = pods.holdfastd("diagnose", "--config", str(pods.folder / "1.hcl"))
