@@ -21,7 +21,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.effects import Effect, Via
 from holdfast.core.plugin.names import PAGING, all_names, paced
-from holdfast.core.plugin.presentation import Capture
+from holdfast.core.plugin.presentation import EDITS_ONLY, Capture
 from holdfast.core.plugin.records import find
 from holdfast.engines.ssh import authorities, default_ca
 from holdfast.engines.ssh.authorities import DEFAULT, ISSUER_REFERENCE, Authority
@@ -202,7 +202,9 @@ PATHS = (
         "issuer/{issuer_ref}",
         {
             Operation.READ: OperationSpec(_read, "Read an issuer."),
-            Operation.UPDATE: OperationSpec(_rename, "Rename an issuer.", {"issuer_name": Text(_NAME_HELP)}),
+            Operation.UPDATE: OperationSpec(
+                _rename, "Rename an issuer.", {"issuer_name": Text(_NAME_HELP)}, presentation=EDITS_ONLY
+            ),
             Operation.DELETE: OperationSpec(_delete, "Delete an issuer with its key."),
         },
         "One CA key.",

@@ -219,7 +219,14 @@ def test_only_protocols_and_streams_lack_a_form(paths: Json) -> None:
         if any("x-holdfast-no-form" in item.get(verb, ()) for verb in ("get", "post"))
     }
     snapshots = {f"/sys/storage/raft/snapshot{suffix}" for suffix in ("", "-force", "-load")}
-    assert without == {"ACME", "/pki/ocsp", "/sys/monitor", "/sys/events/subscribe/{path}", *snapshots}
+    assert without == {
+        "ACME",
+        "/pki/ocsp",
+        "/pki/unified-ocsp",
+        "/sys/monitor",
+        "/sys/events/subscribe/{path}",
+        *snapshots,
+    }
 
 
 @pytest.mark.parametrize("vault_mode", [False, True])
