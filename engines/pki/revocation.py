@@ -23,9 +23,6 @@ from holdfast.engines.pki import (
     records,
 )
 from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
-from holdfast.engines.pki.ledger import PAGE_SIZE as PAGE_SIZE
-from holdfast.engines.pki.ledger import RevocationPage as RevocationPage
-from holdfast.engines.pki.ledger import Revocations as Revocations
 from holdfast.engines.pki.records import Certificate, Issuer
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -58,20 +55,21 @@ REVOKE_WITH_KEY: Mapping[str, Field] = {
 
 async def revoke(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke a certificate."""
-    return await _revoke_and_respond(ctx, view, await _find_requested(ctx, view))
+    reason = await _read_reason(ctx, view)
+    return await _revoke_and_respond(ctx, view, await _find_requested(ctx, view), reason)
 
 
 async def revoke_with_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke a certificate for a caller who presents its private key."""
+    reason = await _read_reason(ctx, view)
     record = await _find_requested(ctx, view)
     private = keys.read_pem(ctx.data["private_key"], "private_key")
     if keys.public_of(private) != keys.public_der(parse_certificate(record.certificate).public_key()):
         raise InvalidArgument("private_key does not match the certificate", field="private_key")
-    return await _revoke_and_respond(ctx, view, record)
+    return await _revoke_and_respond(ctx, view, record, reason)
 
 
-async def _revoke_and_respond(ctx: HandlerContext, view: StorageView, record: Certificate) -> Response:
-    reason = await _read_reason(ctx, view)
+async def _revoke_and_respond(ctx: HandlerContext, view: StorageView, record: Certificate, reason: int) -> Response:
     if not record.revoked and record.expires < ctx.now.timestamp():
         return Response(warnings=("the certificate has already expired, so it was not added to the CRL",))
     record = await record_revocation(view, record, ctx.now, reason)
@@ -86,9 +84,9 @@ async def _revoke_and_respond(ctx: HandlerContext, view: StorageView, record: Ce
 
 async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Revoke an issuer, so that it issues no more certificates, and add it to its parent's CRL."""
+    reason = await _read_reason(ctx, view)
     issuer_id, issuer = await records.resolve_issuer(view, ctx.fields["issuer"])
     await authorize_issuer(ctx, REVOKE_ISSUER, await records.load_index(view), issuer_id)
-    reason = await _read_reason(ctx, view)
     if not issuer.revoked:
         issuer = msgspec.structs.replace(issuer, revoked=int(ctx.now.timestamp()), revocation_reason=reason)
         records.save(view, f"issuers/{issuer_id}", issuer)

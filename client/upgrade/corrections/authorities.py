@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from holdfast.client.upgrade.checks import Findings
-from holdfast.client.upgrade.corrections.declaration import Correction
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 from holdfast.client.upgrade.survey import Survey
 
 _URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
@@ -134,6 +134,7 @@ CORRECTIONS = (
         action="",
         reason="Vault",
         check=_SCRIPTS,
+        differences=(Difference(request=".* pki/.*", field=".*issuer_name", after=".*next.*"),),
     ),
     Correction(
         area="CRL dates",
@@ -142,6 +143,21 @@ CORRECTIONS = (
         action="",
         reason="safety",
         check=_SCRIPTS,
+    ),
+    Correction(
+        area="unified CRLs",
+        change="Vault's `unified-crl` and `unified-ocsp` paths are aliases, and need no token. Its parameters for them"
+        " in `config/crl` are ignored instead of rejected",
+        action="",
+        reason="Vault",
+        check=_SCRIPTS,
+        differences=(
+            Difference(
+                request=r".* pki/(cert/|issuer/[^/]+/)?unified-(delta-crl|crl|ocsp).*",
+                field="status|exit_code",
+                wider_access="Anyone can read the public CRLs and OCSP responses at a second path",
+            ),
+        ),
     ),
     Correction(
         area="tidying revoked certificates",

@@ -88,17 +88,21 @@ def test_certificate_passes_strict_tls_verification_until_revoked(client: hvac.C
     assert "certificate revoked" in done.stderr
 
 
-@pytest.mark.parametrize("path", ["ca/pem", "cert/ca"])
-def test_if_modified_since_applies_on_a_mount_that_passes_it_through(client: hvac.Client, path: str) -> None:
+@pytest.mark.parametrize(("mount", "path"), [("raw", "ca/pem"), ("json", "cert/ca")])
+def test_if_modified_since_applies_on_a_mount_that_passes_it_through(running: Running, mount: str, path: str) -> None:
+    client = hvac_client(running, running.cluster.nodes[-1])
+    client.sys.enable_secrets_engine("pki", path=mount)
+    client.write(f"{mount}/root/generate/internal", common_name="Root", key_type="ec")
+
     def fetch(year: int) -> int:
         headers = {"If-Modified-Since": f"Thu, 01 Jan {year} 00:00:00 GMT"}
-        url = f"{client.url}/v1/root/{path}"
+        url = f"{client.url}/v1/{mount}/{path}"
         return client.session.get(url, headers=headers, verify=client.session.verify).status_code
 
     assert [fetch(2099), fetch(2099)] == [200, 200]
-    client.sys.tune_mount_configuration("root", passthrough_request_headers=["If-Modified-Since"])
+    client.sys.tune_mount_configuration(mount, passthrough_request_headers=["If-Modified-Since"])
     eventually(lambda: fetch(2099) == 304, "the serving process has seen the certificate")
     assert fetch(2015) == 200
-    client.write("root/root/rotate/internal", common_name="Next", key_type="ec")
-    client.write("root/root/replace")
+    client.write(f"{mount}/root/rotate/internal", common_name="Next", key_type="ec")
+    client.write(f"{mount}/root/replace")
     assert fetch(2099) == 200

@@ -1,5 +1,6 @@
 """A write that the last release accepts has the same result today, and a new stored parameter needs a feature level."""
 
+import itertools
 import re
 import zlib
 from collections.abc import Callable, Iterator
@@ -8,7 +9,7 @@ import pytest
 import requests
 from support.modes import SETTING
 from support.released import LAST_RELEASE
-from support.released.writes import NodePair, Parameter, node_pair
+from support.released.writes import NodePair, Parameter, Write, node_pair
 
 pytestmark = pytest.mark.slow
 
@@ -17,6 +18,13 @@ EXEMPT: dict[Parameter, str] = {}
 
 A node of the last release ignores such a parameter, and drops it when it writes the record.
 """
+
+ACTIONS: dict[Parameter, dict[str, object]] = {
+    Parameter("pki/issuer/sample/revoke", "reason"): {"reason": "superseded"},
+    Parameter("pki/revoke", "reason"): {"reason": "superseded"},
+    Parameter("pki/revoke-with-key", "reason"): {"reason": "superseded", "private_key": "unused"},
+}
+"""A request for each new parameter of a route that cannot be read back, and so has no generated writes."""
 
 CORRECTED: dict[Parameter, str] = {}
 """The parameters whose result differs from the last release's, each with the correction that the change log names."""
@@ -34,7 +42,8 @@ def find_ungated(nodes: NodePair) -> set[Parameter]:
     """Return the new parameters, except those whose write is rejected for the cluster's feature level."""
     new = nodes.new_parameters()
     gated = set()
-    for write in nodes.writes(new.__contains__):
+    actions = (Write(parameter, parameter.route, "", [body]) for parameter, body in ACTIONS.items())
+    for write in itertools.chain(actions, nodes.writes(new.__contains__)):
         _, response = nodes.send("POST", write.path, write.bodies[0])
         if not response.ok and "feature level" in response.text:
             gated.add(write.parameter)

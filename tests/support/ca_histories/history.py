@@ -23,6 +23,8 @@ from holdfast.engines.pki import PkiEngine
 from holdfast.proto.errors import InvalidArgument, Unauthenticated
 
 STEPS = 30
+_CERTIFICATES_MAX = 5
+"""For one CA. Vault rejects a seventh root."""
 _NAMES = ("A", "B", "C")
 
 
@@ -103,6 +105,8 @@ class History:
         return self._serials[signer]
 
     def _certify(self, step: str, signer: Party, ca: Party, key_id: bytes = b"") -> None:
+        if sum(other.ca is ca for other in self._certificates) >= _CERTIFICATES_MAX:
+            return
         days = -1 if self._draw.random() < 0.2 else self._draw.randrange(100, 3000)
         certificate = signer.sign(ca, self._next_serial(signer), days, key_id=key_id)
         self._note(step, (certificate, days, key_id.hex()))
@@ -248,7 +252,14 @@ class History:
             assert verdict == VALID or has_choice, (verdict, root, ours, vaults)
             self._counts["chain verified" if verdict == VALID else "chain with another first path"] += 1
         assert ours[0] is vaults[0]
-        assert set(ours) == set(vaults)
+        ancestors = {ours[0]}
+        while parents := {ca for ca in self._issuers if ca.ca in {one.signer for one in ancestors}} - ancestors:
+            ancestors |= parents
+        assert set(ours) == ancestors, (ours, ancestors)
+        if set(vaults) != ancestors:
+            cas = {ca for issuer in self._issuers for ca in (issuer.ca, issuer.signer)}
+            assert len({ca.subject for ca in cas}) < len(cas), f"only equal names may mislead Vault: {ours} {vaults}"
+            self._counts["Vault omits an ancestor" if ancestors - set(vaults) else "Vault adds a namesake"] += 1
 
     def _has_status(self, certificate: Signed) -> bool:
         is_root = certificate.ca is certificate.signer
