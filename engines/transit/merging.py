@@ -72,6 +72,8 @@ async def _merge(merge: Merge) -> None:
         elif namesakes:
             namesake = next(iter(namesakes.values()))
             await _recover(merge, namesake.key, other.key, available, "each history has its own key with this name")
+        elif _has_deleted_material(merge, other.key):  # no shared version is left to tell
+            await _recover(merge, other.key, other.key, available, "the serving history may have deleted this key")
         else:
             await _adopt_key(merge, other)
 
@@ -83,7 +85,12 @@ def _was_destroyed(merge: Merge, key: Key, other: _Stored | None) -> bool:
     if key.in_hsm:
         is_shared = key.versions[min(key.versions)].created < merge.context.forked
         return is_shared and any(merge.is_deleted(folder + merge.name) for folder in (_LIVE, _DELETED))
-    return any(merge.is_deleted(_material_path(key, number)) for number in key.versions)
+    return _has_deleted_material(merge, key)
+
+
+def _has_deleted_material(merge: Merge, key: Key) -> bool:
+    """Any version counts, because the serving history may have trimmed all those that both had."""
+    return any(merge.is_deleted(path) for path in merge.changed if path.startswith(f"{_MATERIAL}{key.id}/"))
 
 
 async def _repeat_destruction(merge: Merge, serving: _Stored) -> None:

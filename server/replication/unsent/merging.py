@@ -22,7 +22,7 @@ _COMPLETED = "merged"
 """The folder of a mount that marks what was added, so that repeating the command revives nothing."""
 
 _ONCE = (Step.ADOPT, Step.RECOVER)
-_REMEDIES = {Step.RECOVER: ": the primary's stays, and `unsent apply -recover-as=NAME PATH` recovers the other"}
+_REMEDIES = {Step.RECOVER: ": `unsent apply -recover-as=NAME PATH` stores the unsent key, disabled"}
 
 
 async def _report(problem: str, merge: Merge) -> None:

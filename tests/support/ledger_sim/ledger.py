@@ -22,9 +22,9 @@ from holdfast.engines.kv import KvEngine
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
-REJECTIONS = (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated)
+REJECTIONS = (AlreadyExists, FailedPrecondition, InvalidArgument, NotFound)
 
 
 @dataclass(eq=False, kw_only=True)

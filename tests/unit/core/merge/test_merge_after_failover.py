@@ -80,6 +80,20 @@ async def test_repeated_apply_does_not_recreate_a_deleted_key() -> None:
         await sites.paris.ask("read", KEY)
 
 
+@pytest.mark.parametrize("primary_deletes", [True, False])
+async def test_deletion_applies_to_a_key_whose_shared_versions_were_trimmed(primary_deletes: bool) -> None:
+    sites = await start()
+    deleting = sites.paris if primary_deletes else sites.london
+    trimming = sites.london if primary_deletes else sites.paris
+    ciphertext = await rotate_and_encrypt(trimming)
+    await trimming.ask("update", f"{KEY}/config", {"min_decryption_version": 2, "min_encryption_version": 2})
+    await trimming.ask("update", f"{KEY}/trim", {"min_available_version": 2})
+    await deleting.ask("update", f"{KEY}/config", {"deletion_allowed": True})
+    await deleting.ask("delete", KEY)
+    await sites.unsent.apply(KEY, force=True)
+    assert not await decrypts(sites.paris, ciphertext)
+
+
 async def test_rotation_between_two_batches_is_not_overwritten(monkeypatch: pytest.MonkeyPatch) -> None:
     sites = await start()
     later = [await rotate_and_encrypt(sites.london) for _ in range(4)]
