@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 import threading
+from contextlib import suppress
 from pathlib import Path
 from unittest import mock
 
@@ -13,7 +14,7 @@ from support.founding import FOUNDING_S, Site, new_site
 from support.virtual_time import virtual
 
 from holdfast.core.request import Operation, Request
-from holdfast.proto.errors import Uninitialized
+from holdfast.proto.errors import OutcomeUnknown, Uninitialized
 from holdfast.server.diagnose.initialization import check_initialization
 from holdfast.server.initialization.backups import BackupProbe
 from holdfast.server.recovery import data_folders
@@ -172,7 +173,8 @@ async def test_quorum_recovery_is_advised_before_a_restore_and_works(tmp_path: P
 async def test_founder_is_replaced_with_another_machine(tmp_path: Path) -> None:
     async with new_site(tmp_path, 2) as site:
         await grow_from_one_node(site, "initial_members")
-        await site.call_when_served("sys/storage/raft/remove-peer", "update", at=1, server_id="n0")
+        with suppress(OutcomeUnknown):  # n1 may close its session to the removed leader before the response arrives
+            await site.call_when_served("sys/storage/raft/remove-peer", "update", at=1, server_id="n0")
         await site.wait_advice(0, "was removed")
         await site.lose(0)
         await site.check_write_is_served()
