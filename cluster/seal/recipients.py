@@ -150,7 +150,7 @@ def _unsupported_algorithm(certificate: Any) -> str:
 
 
 def _certificate(key: str, number: int) -> Any:
-    raw = b"\n".join(line.strip() for line in key.strip().encode(errors="replace").splitlines())
+    raw = "\n".join(" ".join(line.split()) for line in key.splitlines()).encode(errors="replace")
     if b"-----BEGIN" in raw:
         raw = raw[raw.index(b"-----BEGIN") :]
     else:

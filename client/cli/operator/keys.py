@@ -131,9 +131,8 @@ def _rekey_init(app: App, share: str | None, flags: dict[str, Any]) -> None:
             **recipients,
         )
     for warning in status.warnings:
-        if warning != OLD_KEYS_WARNING:
-            app.caution(warning)
-    if flags["rotate_root_key"]:
+        app.caution(warning)
+    if flags["rotate_root_key"] and not status.warnings:  # servers before 0.7.0 send none
         app.warn(OLD_KEYS_WARNING)
     if flags["recover_from"]:
         _recover(app, flags["recover_from"], status.nonce, yes=True)

@@ -50,6 +50,7 @@ def test_key_file_is_read_in_each_encoding(gpg: Gpg, tmp_path: Path) -> None:
     for content in (
         gpg("--export ann"),
         armored.encode("utf-8-sig"),
+        armored.replace(" ", "\N{NO-BREAK SPACE}").encode(),
         armored.replace("\n", "\r\n").encode("utf-16"),
         f"Élodie sent this key:\n{armored}".replace("\n", "\n  ").encode(),
     ):
