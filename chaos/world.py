@@ -7,6 +7,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from signal import Signals
 from typing import Any, Protocol
 
 from holdfast.chaos.clock import Clock
@@ -53,6 +54,9 @@ class Node(Protocol):
     @property
     def running(self) -> bool:
         """Whether the process is alive, even if paused."""
+
+    def signal(self, number: Signals) -> None:
+        """Send a signal to the process, if it is running."""
 
     @property
     def data_dir(self) -> Path:

@@ -47,6 +47,16 @@ class Probe(NamedTuple):
     read: Read
     served_workload: bool
     """Whether the node has served a workload's read since the previous probe."""
+    has_stalled_disk: bool
+
+    @property
+    def may_serve_unready(self) -> bool:
+        """Whether the node is right to fail its check although it serves this read.
+
+        A stopping node serves until the load balancers have noticed. A follower whose disk hangs forwards this read,
+        but cannot serve watches, `sys/` or reads without a token.
+        """
+        return self.reason == "stopping" or (self.reason == "catching_up" and self.has_stalled_disk)
 
     @property
     def is_outage(self) -> bool:
@@ -59,11 +69,23 @@ def probes_by_node(entries: Sequence[Entry]) -> dict[str, list[Probe]]:
     """Return each node's probes, in order."""
     probes: dict[str, list[Probe]] = defaultdict(list)
     serving: set[str] = set()
+    stalled: dict[str, list[str]] = {}
     for entry in entries:
         if (entry.type, entry.f) == ("ok", "read"):
             serving.add(entry.node)
+        elif (entry.process, entry.f) == (NEMESIS, "inject"):
+            if entry.details.get("sync_delay_ms", 0) > HANG_DELAY_S * 1000:
+                stalled[entry.value] = entry.details["targets"]
+        elif (entry.process, entry.f) == (NEMESIS, "heal"):
+            stalled.pop(entry.value, None)
         elif (entry.process, entry.f) == (SIGNALS, PROBE):
-            probe = Probe(entry.node, entry.time_s, **entry.value, served_workload=entry.node in serving)
+            probe = Probe(
+                entry.node,
+                entry.time_s,
+                **entry.value,
+                served_workload=entry.node in serving,
+                has_stalled_disk=any(entry.node in targets for targets in stalled.values()),
+            )
             probes[entry.node].append(probe)
             serving.discard(entry.node)
     return probes
@@ -83,9 +105,8 @@ _CONTRADICTIONS: dict[str, tuple[Callable[[Probe], bool], float]] = {
         DELAY_S,
     ),
     "ready, but served no read": (lambda probe: probe.ready and probe.is_outage, HANG_DELAY_S),
-    # A stopping node fails its check on purpose, and serves until the load balancers have noticed.
     "not ready, but served reads": (
-        lambda probe: not probe.ready and probe.read == Read.SERVED and probe.reason != "stopping",
+        lambda probe: not probe.ready and probe.read == Read.SERVED and not probe.may_serve_unready,
         DELAY_S,
     ),
 }

@@ -60,6 +60,17 @@ def test_readiness_is_compared_with_reads(entries: list[Entry], expected: bool |
     assert ReadinessMatchesService().check(entries, NOTHING).ok is expected
 
 
+@pytest.mark.parametrize(
+    ("target", "is_healed", "expected"), [("a", False, True), ("b", False, False), ("a", True, False)]
+)
+def test_unready_node_may_forward_reads_only_while_its_disk_hangs(target: str, is_healed: bool, expected: bool) -> None:
+    entries = [entry(0, NEMESIS, "inject", value="stall", details={"targets": [target], "sync_delay_ms": 60_000})]
+    if is_healed:
+        entries.append(entry(0, NEMESIS, "heal", value="stall"))
+    entries += probes(range(9), Read.SERVED, "catching_up")
+    assert ReadinessMatchesService().check(entries, NOTHING).ok is expected
+
+
 @pytest.mark.parametrize(("node", "expected"), [("a", True), ("b", False)])
 def test_workload_read_counts_only_for_the_node_that_served_it(node: str, expected: bool) -> None:
     entries = probes(range(9), Read.FAILED)
