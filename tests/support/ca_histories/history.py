@@ -3,9 +3,11 @@
 Chains and key links must be Vault's. Revocations are compared with a model, because Vault rejects equal serial numbers.
 """
 
+import copy
 import http.client
 import json
 import random
+import re
 import time
 from collections import Counter
 from typing import Any, NamedTuple
@@ -25,12 +27,17 @@ from holdfast.proto.errors import InvalidArgument, Unauthenticated
 STEPS = 30
 _CERTIFICATES_MAX = 5
 """For one CA. Vault rejects a seventh root."""
+_NO_CHAINS = re.compile(rb"failed to build chain|exceeds max size|error building issuer chains|[Ff]ailed to rebuild")
 _NAMES = ("A", "B", "C")
 
 
 class Ids(NamedTuple):
     ours: str
     vaults: str
+
+
+def _imported_id(response: Any) -> str:
+    return response["imported_issuers"][0] if response else ""
 
 
 class History:
@@ -40,6 +47,8 @@ class History:
         self.steps: list[str] = []
         self._draw = random.Random(seed)
         self._vault = vault
+        self._has_vault_failed = False
+        """Vault cannot build the chains of some cycles. The history then continues with the model alone."""
         self._mount = f"pki-{seed}"
         self._counts = counts
         self._node = CoreNode(engines=[PkiEngine()], methods=[CertMethod()])
@@ -85,11 +94,17 @@ class History:
         self._send("DELETE", f"sys/mounts/{self._mount}")
 
     def _send(self, method: str, path: str, body: Any = None, *, may_fail: bool = False) -> Any:
+        if self._has_vault_failed and not path.startswith("sys/"):
+            return None
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"X-Vault-Token": TOKEN, "Content-Type": kind}
         self._vault.request(method, f"/v1/{path}", body and json.dumps(body).encode(), headers)
         response = self._vault.getresponse()
         content = response.read()
+        if _NO_CHAINS.search(content):
+            self._note("Vault cannot build the chains")
+            self._has_vault_failed = True
+            return None
         assert may_fail or response.status < 300, f"Vault: {path}: {content}"
         return json.loads(content or "{}").get("data")
 
@@ -139,7 +154,7 @@ class History:
         self._note("rotate", certificate)
         imported = self._send("POST", f"{self._mount}/config/ca", {"pem_bundle": certificate.pem + ca.key_pem})
         self._certificates.append(certificate)
-        self._issuers[certificate] = Ids(root["issuer_id"], *imported["imported_issuers"])
+        self._issuers[certificate] = Ids(root["issuer_id"], _imported_id(imported))
         self._keys.add(ca)
 
     async def _import(self) -> None:
@@ -153,7 +168,7 @@ class History:
         else:
             self._note("import", item)
             responses = await self._write_both("issuers/import/cert", pem_bundle=item.pem)
-            self._issuers[item] = Ids(*(response["imported_issuers"][0] for response in responses))
+            self._issuers[item] = Ids(*map(_imported_id, responses))
             self._waiting = {issuer for issuer in self._waiting if issuer.signer is not item.ca}
         await self._compare_issuers(self._pick_issuer())
 
@@ -235,14 +250,25 @@ class History:
         for issuer in issuers:
             ours = await self._node.ask("read", f"pki/issuer/{self._issuers[issuer].ours}")
             vaults = self._send("GET", f"{self._mount}/issuer/{self._issuers[issuer].vaults}")
-            assert bool(ours["key_id"]) == bool(vaults["key_id"]), issuer
+            assert bool(ours["key_id"]) == (issuer.ca in self._keys), issuer
             chain = [by_pem[pem] for pem in ours["ca_chain"]]
-            self._compare_chains(chain, [by_pem[pem] for pem in vaults["ca_chain"]])
+            if vaults:
+                assert bool(ours["key_id"]) == bool(vaults["key_id"]), issuer
+                self._compare_chains(chain, [by_pem[pem] for pem in vaults["ca_chain"]])
+            assert set(chain) == self._find_ancestors(issuer), chain
+
+    def _find_ancestors(self, issuer: Signed) -> set[Signed]:
+        ancestors = {issuer}
+        while parents := {ca for ca in self._issuers if ca.ca in {one.signer for one in ancestors}} - ancestors:
+            ancestors |= parents
+        return ancestors
 
     def _compare_chains(self, ours: list[Signed], vaults: list[Signed]) -> None:
         now = self._node.time
-        leaf = ours[0].ca.issue()
-        for root in (ca for ca in vaults if ca.ca is ca.signer):
+        signer = copy.copy(ours[0].ca)
+        signer.key_id = ours[0].key_id
+        leaf = signer.issue()
+        for root in (ca for ca in vaults if ca.ca is ca.signer and ours[0].is_valid(now)):
             if verify(leaf.pem, [root.pem], now, [ca.pem for ca in vaults]) != VALID:
                 continue
             verdict = verify(leaf.pem, [root.pem], now, [ca.pem for ca in ours])
@@ -252,14 +278,10 @@ class History:
             assert verdict == VALID or has_choice, (verdict, root, ours, vaults)
             self._counts["chain verified" if verdict == VALID else "chain with another first path"] += 1
         assert ours[0] is vaults[0]
-        ancestors = {ours[0]}
-        while parents := {ca for ca in self._issuers if ca.ca in {one.signer for one in ancestors}} - ancestors:
-            ancestors |= parents
-        assert set(ours) == ancestors, (ours, ancestors)
-        if set(vaults) != ancestors:
+        if set(vaults) != set(ours):
             cas = {ca for issuer in self._issuers for ca in (issuer.ca, issuer.signer)}
             assert len({ca.subject for ca in cas}) < len(cas), f"only equal names may mislead Vault: {ours} {vaults}"
-            self._counts["Vault omits an ancestor" if ancestors - set(vaults) else "Vault adds a namesake"] += 1
+            self._counts["Vault omits an ancestor" if set(ours) - set(vaults) else "Vault adds a namesake"] += 1
 
     def _has_status(self, certificate: Signed) -> bool:
         is_root = certificate.ca is certificate.signer
