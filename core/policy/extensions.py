@@ -141,7 +141,6 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("policy-validate", unmatched=_STATELESS),
         Extension("restore-repair", unmatched=_NEW_FEATURE),
         Extension("purge-hold", unmatched=_NEW_FEATURE),
-        Extension("purge-hold/end", unmatched=_NEW_FEATURE),
         Extension("rekey/stored-keys", {"update": ["read /sys/rekey/backup"], "delete": ["delete /sys/rekey/backup"]}),
         Extension("rekey/recover", {"update": ["update /sys/rekey/init"]}),
         Extension("replication/dr/primary/config", {"update": ["update /sys/replication/dr/primary/enable"]}),
