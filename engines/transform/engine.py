@@ -10,6 +10,7 @@ import msgspec
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -59,7 +60,9 @@ _PAGE = 25
 """How many tokens to delete in one write, without yielding to the event loop."""
 
 _FILTER = Text("A glob that selects the names to list. * matches any characters.", default="*")
-_FORCE = Boolean("Accept a template with which FPE values may not decode to their originals.", default=False)
+_FORCE = Boolean(
+    "Accept a template with which FPE values may not decode to their originals. Needs feature level 6.", default=False
+)
 _ROLE: Mapping[str, Field] = {
     "transformations": Texts(
         "The transformations that the role may use.",
@@ -385,7 +388,16 @@ async def _write_alphabet(ctx: HandlerContext, view: StorageView) -> Response:
     return Response()
 
 
+async def _is_forced(ctx: HandlerContext, view: StorageView) -> bool:
+    """Return whether a write skips the safeguards. Raises FailedPrecondition while a node may lack the parameter."""
+    if not ctx.data.get("force"):
+        return False
+    (await view.feature_level()).require(FeatureLevel.V0_7, "Forcing a template")
+    return True
+
+
 async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
+    is_forced = await _is_forced(ctx, view)
     _check_name(ctx.fields["name"])
     before, sent = await find(view, ctx.path, Template), _provided_parameters(ctx)
     if before is None and not sent.get("pattern"):
@@ -396,7 +408,7 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     templates.check_formats(after.pattern, [after.encode_format, *after.decode_formats.values()])
     await alphabet_of(view, after.alphabet)
     changes_encoding = before is None or msgspec.structs.replace(before, decode_formats=after.decode_formats) != after
-    if changes_encoding and not ctx.data["force"]:
+    if changes_encoding and not is_forced:
         await safeguards.check_format(ctx, view, after)
         if user := await safeguards.find_user(view, ctx.path):
             await safeguards.check_change(ctx, view, user, before, after)
@@ -405,6 +417,7 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Response:
+    is_forced = await _is_forced(ctx, view)
     name, sent = ctx.fields["name"], _provided_parameters(ctx)
     _check_name(name)
     path = f"transformation/{name}"
@@ -431,7 +444,7 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         template = await template_of(view, after.template)
-        if kind == FPE and not ctx.data["force"] and (before is None or before.template != after.template):
+        if kind == FPE and not is_forced and (before is None or before.template != after.template):
             await safeguards.check_format(ctx, view, template)
             if before is not None:
                 await safeguards.check_change(ctx, view, name, await find_template(view, before.template), template)

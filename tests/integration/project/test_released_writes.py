@@ -20,6 +20,9 @@ A node of the last release ignores such a parameter, and drops it when it writes
 """
 
 ACTIONS: dict[Parameter, dict[str, object]] = {
+    Parameter("transform/template/sample", "force"): {"force": True},
+    Parameter("transform/transformation/sample", "force"): {"force": True},
+    Parameter("transform/transformations/fpe/sample", "force"): {"force": True},
     Parameter("pki/issuer/sample/revoke", "reason"): {"reason": "superseded"},
     Parameter("pki/revoke", "reason"): {"reason": "superseded"},
     Parameter("pki/revoke-with-key", "reason"): {"reason": "superseded", "private_key": "unused"},
