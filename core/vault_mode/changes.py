@@ -229,6 +229,11 @@ DATA: Sequence[Change] = (
         " name is certified.",
     ),
     Change(
+        "PKI key usages",
+        "`ext_key_usage` accepts names such as `ExtKeyUsageOCSPSigning` and `ocsp_signing`.",
+        "They are ignored: write `OCSPSigning`.",
+    ),
+    Change(
         "PKI roles",
         "Empty `cn_validations`, `signature_bits` and `not_before_duration` stay empty, and a rewritten role keeps its"
         " `serial_number_source`.",

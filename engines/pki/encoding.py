@@ -60,6 +60,14 @@ def read_certificates_der(text: str, field: str) -> list[bytes]:
     return [read_certificate_der(block, field) for label, block in blocks(text, field) if label == "CERTIFICATE"]
 
 
+def read_first_certificate_der(text: str, field: str) -> bytes:
+    """Return the DER of the first certificate in any text. Raise InvalidArgument if it is missing or malformed."""
+    for label, block in blocks(text, field):
+        if label in ("CERTIFICATE", "X509 CERTIFICATE"):
+            return read_certificate_der(block, field)
+    raise InvalidArgument(f"{field} contains no certificate: send one in PEM", field=field)
+
+
 def read_certificate_der(block: str, field: str) -> bytes:
     """Return the DER of a PEM certificate. Raise InvalidArgument unless `x509_reader` can read it."""
     try:

@@ -173,7 +173,7 @@ async def _load_others(view: StorageView, serial: int) -> tuple[Certificate, ...
 async def renew(view: StorageView, authority: str, now_s: int) -> None:
     """Make every node build a new CRL for a CA, dated now."""
     summary = await load_summary(view, authority)
-    await read_page(view, authority, summary, 1)  # a new summary must not hide that the old one is lost
+    decode_page(await read_page(view, authority, summary, 1))  # a new summary must not hide that the old one is lost
     _save_change(view, authority, summary, now_s)
 
 

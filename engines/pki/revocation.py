@@ -146,7 +146,7 @@ async def revoked_serials(view: StorageView, issuer: Issuer, *, valid_at: float)
 
 async def _find_requested(ctx: HandlerContext, view: StorageView) -> Certificate:
     if ctx.data["certificate"]:
-        return await find_certificate(view, encoding.read_certificate_der(ctx.data["certificate"], "certificate"))
+        return await find_certificate(view, encoding.read_first_certificate_der(ctx.data["certificate"], "certificate"))
     if not ctx.data["serial_number"]:
         raise InvalidArgument("send either serial_number or certificate", field="serial_number")
     serial = encoding.read_serial(ctx.data["serial_number"])

@@ -84,13 +84,13 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     issuer_id, data, index = ctx.fields["id"], ctx.data, await records.load_index(view)
     name = data["issuer_name"] or ""
     issuers.check_name(name, _without(index.issuers, issuer_id), "issuer_name")
-    der = encoding.read_certificate_der(data["certificate"], "certificate")
+    der = encoding.read_first_certificate_der(data["certificate"], "certificate")
     certificate = parse_certificate(der)
     issuers.check_is_ca(certificate, "certificate")
     fingerprint = hierarchy.describe(der).key_fingerprint
     key_id = next((key_id for key_id, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
     urls = Urls(**{kind: data[kind] or () for kind in URLS}, templating=bool(data["enable_aia_url_templating"]))
-    chain = tuple(encoding.read_certificate_der(pem, "ca_chain") for pem in data["ca_chain"])
+    chain = tuple(encoding.read_first_certificate_der(pem, "ca_chain") for pem in data["ca_chain"])
     issuer = Issuer(
         certificate=der,
         authority=hierarchy.describe(der).authority,

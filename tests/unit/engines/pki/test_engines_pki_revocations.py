@@ -84,6 +84,13 @@ async def test_equal_serial_numbers_of_two_cas_are_separate():
         await node.ask("update", "pki/revoke", {"serial_number": leaf.serial})
 
 
+async def test_first_certificate_of_a_bundle_is_revoked():
+    node, ca = await node_and_ca()
+    leaf = ca.issue()
+    await node.ask("update", "pki/revoke", {"certificate": ca.child("client").key_pem + leaf.pem + ca.root.pem})
+    assert await verdict(node, leaf) == REVOKED
+
+
 async def test_foreign_certificate_does_not_revoke_ours():
     node, ca = await node_and_ca()
     with pytest.raises(InvalidArgument, match="not found"):
