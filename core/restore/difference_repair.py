@@ -63,8 +63,6 @@ async def evaluate(plugins: Declarations, context: MergeContext, digest: str, tx
     obstacle = ""
     if mount is None:
         obstacle = f"first create {difference.mount.path} again (type {difference.mount.type})"
-    elif rule.after_failover and await txn.feature_level() < difference.level:  # the other rules only delete
-        obstacle = f"first raise the feature level to {difference.level}"
     permitted = () if obstacle else context.permitted
     context = replace(context, forked=difference.restored, completed=difference.completed, permitted=permitted)
     changed = await txn.unchecked(difference.load_object(txn, digest))

@@ -107,10 +107,9 @@ class DifferenceSearch:
                 histories = Histories(serving=serving, other=self.replaced.draft(mount).view, changed=changes)
                 async for changed in rule.split(histories):
                     objects[changed.name] = changed
-        level = int(await self.replaced.begin().feature_level())
         async for changed in paced(objects.values()):
             difference = Difference(
-                mount=mount, rule=rule.owned[0], name=changed.name, path=changed.path, restored=self.now, level=level
+                mount=mount, rule=rule.owned[0], name=changed.name, path=changed.path, restored=self.now
             )
             await self._keep(rule, difference, changed)
         async for earlier, changed in paced(self._earlier[mount.prefix, rule.owned[0]]):

@@ -53,8 +53,6 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
     """The time of the latest restore."""
     age: int = 0
     """The number of further restores that kept it."""
-    level: int
-    """The feature level of the replaced records."""
     completed: tuple[Step, ...] = ()
     format: int = FORMAT
 

@@ -84,6 +84,8 @@ class UnsentPaths:
 
     async def _apply(self, ctx: ActionContext) -> Response:
         path, force = ctx.data["path"], ctx.data["force"]
+        if ctx.data["recover_as"]:
+            await self._changes.check_may_recover()
         if force and not path.strip("/"):
             raise InvalidArgument("force can overwrite newer data: select the changes with `path`", field="path")
         if not self._replication.has_primary_data:

@@ -22,6 +22,7 @@ from holdfast.server.replication.unsent.catalog import Catalog
 from holdfast.server.replication.unsent.change import Change, Plan
 from holdfast.server.replication.unsent.retained import open_retained
 from holdfast.storage.batch import Batch
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.transaction import Transaction
 
@@ -132,6 +133,10 @@ class UnsentChanges:
                     if secret_path == path:
                         return secret.read()
         raise NotFound("there is no unsent secret at this path: see `holdfast operator replication unsent list`")
+
+    async def check_may_recover(self) -> None:
+        """Raise FailedPrecondition while a node may run a release that ignores `recover_as`."""
+        (await self._begin().feature_level()).require(FeatureLevel.V0_7, "Recovering a key under another name")
 
     async def apply(self, path: str = "", *, force: bool = False, recover_as: str = "") -> ApplyResult:
         """Re-apply the unreplicated changes at or below a path. Idempotent.

@@ -24,6 +24,10 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("transform/transformation/sample", "force"): {"force": True},
     Parameter("transform/transformations/fpe/sample", "force"): {"force": True},
     Parameter("pki/issuer/sample/revoke", "reason"): {"reason": "superseded"},
+    Parameter("sys/replication/dr/unsent", "recover_as"): {"recover_as": "other"},
+    Parameter("sys/restore-repair/apply", "adopt_keys"): {"adopt_keys": True},
+    Parameter("sys/restore-repair/apply", "recover_as"): {"recover_as": "other"},
+    Parameter("sys/restore-repair/apply", "retire_revived"): {"retire_revived": True},
     Parameter("pki/revoke", "reason"): {"reason": "superseded"},
     Parameter("pki/revoke-with-key", "reason"): {"reason": "superseded", "private_key": "unused"},
 }
