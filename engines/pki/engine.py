@@ -310,7 +310,16 @@ _PUBLIC = (
     _public("cert/{serial}", reading.certificate, "A certificate by serial number."),
     _public("cert/{serial}/raw", reading.certificate_der, "A certificate, in DER."),
     _public("cert/{serial}/raw/pem", reading.certificate_pem, "A certificate, in PEM."),
-    _public("issuer/{issuer}/json", reading.issuer_json, "An issuer's certificate and chain."),
+    _path(
+        "issuer/{issuer}/json",
+        "An issuer's certificate and chain.",
+        public=True,
+        read=OperationSpec(
+            reading.issuer_json,
+            "An issuer's certificate and chain.",
+            {"details": Boolean("Add the revocation time, and the names and validity of the chain's certificates.")},
+        ),
+    ),
     _public("issuer/{issuer}/der", reading.issuer_der, "An issuer's certificate, in DER."),
     _public("issuer/{issuer}/pem", reading.issuer_pem, "An issuer's certificate, in PEM."),
     _public("issuer/{issuer}/crl", reading.crl_json, "An issuer's CRL, in JSON."),

@@ -37,7 +37,13 @@ _PEM_CHUNK_BYTES = 48 * 2048
 async def issuer_json(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an issuer's certificate, chain, id and name, without its settings."""
     details = (await issuers.read(ctx, view)).data or {}
-    return Response(data={name: details[name] for name in ("certificate", "ca_chain", "issuer_id", "issuer_name")})
+    data = {name: details[name] for name in ("certificate", "ca_chain", "issuer_id", "issuer_name")}
+    if ctx.data["details"]:
+        issuer = await _issuer(ctx, view)
+        parsed = [parse_certificate(der) async for der in paced(issuer.chain)]
+        summaries = [{"subject": one.subject.rfc4514_string(), **_describe(one)} for one in parsed]
+        data |= {"ca_chain_details": summaries, "revocation_time": issuer.revoked}
+    return Response(data=data)
 
 
 async def issuer_der(ctx: HandlerContext, view: StorageView) -> Response:
@@ -165,7 +171,11 @@ async def detailed_certificates(ctx: HandlerContext, view: StorageView) -> Respo
 
 
 def _summarize(record: Certificate) -> dict[str, Any]:
-    parsed = parse_certificate(record.certificate)
+    stored = {"issuer_id": record.issuer_id, "revocation_time": record.revoked}
+    return _describe(parse_certificate(record.certificate)) | stored
+
+
+def _describe(parsed: x509.Certificate) -> dict[str, Any]:
     common_names = parsed.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     extensions = [extension.value for extension in parsed.extensions]
     alternatives = [value for value in extensions if isinstance(value, x509.SubjectAlternativeName)]
@@ -173,11 +183,9 @@ def _summarize(record: Certificate) -> dict[str, Any]:
         "common_name": str(common_names[0].value) if common_names else "",
         "dns_names": [name for names in alternatives for name in names.get_values_for_type(x509.DNSName)],
         "issuer": parsed.issuer.rfc4514_string(),
-        "issuer_id": record.issuer_id,
         "is_ca": any(isinstance(value, x509.BasicConstraints) and value.ca for value in extensions),
         "not_before": rfc3339(parsed.not_valid_before_utc),
         "not_after": rfc3339(parsed.not_valid_after_utc),
-        "revocation_time": record.revoked,
     }
 
 

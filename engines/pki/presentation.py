@@ -6,7 +6,7 @@ PRESENTATION = EnginePresentation(
     response_fields=(
         *unmasked("name id certificate csr crl"),
         *masked("private_key key value backup"),
-        *unmasked("private_key_type issuing_ca ca_chain serial_number revocation_reason"),
+        *unmasked("private_key_type issuing_ca ca_chain ca_chain_details serial_number revocation_reason"),
         *unmasked("expiration revocation_time", Format.UNIX_TIME),
         *unmasked("revocation_time_rfc3339", label="Revocation time (RFC 3339)"),
         # Issuers, keys and configuration
