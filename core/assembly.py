@@ -132,6 +132,9 @@ def build_router(
     search = plugins.audit_search or ClusterSearch(NodeSearch(intake.node_id, {}, transaction))
     checks = MountChecks(engines, plugins.methods, intake.runtime.explain_purge_hold)
 
+    def list_api_addresses() -> list[str]:
+        return [] if intake.in_worker else [peer.member.api_address for peer in intake.consensus.status().peers]
+
     def mounts(router: Router) -> list[SystemMount]:
         async def find_rule_problem(scope: Scope, path: str) -> str:
             return await find_problem(transaction(), scope, path, router.patterns)
@@ -139,7 +142,7 @@ def build_router(
         unmounter = Unmounter(engines, plugins.methods, guards.check_side_effects, guards.secondaries_need, guards.role)
         analysis = Services(policies, batch, search, router.find, router.mounted)
         return [
-            *system_mounts(engines, plugins.methods, batch, unmounter),
+            *system_mounts(engines, plugins.methods, batch, unmounter, list_api_addresses),
             *password_mounts(),
             *policy_import_mounts(),
             *policy_mounts(policies, batch, router.find),

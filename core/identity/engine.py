@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 
 from holdfast.core.identity import effects, entities, fields, groups, imports
 from holdfast.core.identity.aliases import alias_paths
@@ -70,7 +70,13 @@ class IdentityEngine:
         "oidc/token/{name}",
     )
 
-    def __init__(self, methods: Collection[str] = (), batch: BatchTokens | None = None) -> None:
+    def __init__(
+        self,
+        methods: Collection[str] = (),
+        batch: BatchTokens | None = None,
+        api_addresses: Callable[[], Collection[str]] = tuple,
+    ) -> None:
+        self._api_addresses = api_addresses
         self._provider = ProviderPaths(batch)
         self._enforcements = EnforcementPaths(methods)
 
@@ -100,9 +106,9 @@ class IdentityEngine:
         )
         return with_effects(paths, effects.EFFECTS)
 
-    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:  # noqa: ARG002
-        """Report issuers that depend on the node, and aliases that a login in another letter case would not find."""
-        async for finding in diagnose_issuers(view):
+    async def diagnose(self, ctx: HandlerContext, view: StorageView) -> AsyncIterator[Finding]:
+        """Report unreliable default issuers, and aliases that a login in another letter case would not find."""
+        async for finding in diagnose_issuers(ctx, view, self._api_addresses()):
             yield finding
         ids = [id_ async for id_ in directory(view).entities_without_case_index()]
         if ids:  # one finding, because there may be thousands

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from holdfast.core.binary.imports import storage_import_mount
 from holdfast.core.client_count.engine import client_count_mounts
@@ -37,7 +37,11 @@ class ToolsEngine:
 
 
 def system_mounts(
-    engines: Mapping[str, Engine], methods: Mapping[str, Engine], batch: BatchTokens, unmounter: Unmounter | None = None
+    engines: Mapping[str, Engine],
+    methods: Mapping[str, Engine],
+    batch: BatchTokens,
+    unmounter: Unmounter | None = None,
+    api_addresses: Callable[[], Sequence[str]] = tuple,
 ) -> Sequence[SystemMount]:
     """Return the built-in mounts. engines, methods: the available plug-ins, by type."""
     mounts = MountsEngine(engines, methods, unmounter)
@@ -47,7 +51,7 @@ def system_mounts(
         SystemMount("cubbyhole/", UnwrappingCubbyhole(), cubbyhole_prefix),
         SystemMount("auth/token/", TokenEngine(batch, methods), tokens_prefix),
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
-        SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch), Scope.shared),
+        SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch, api_addresses), Scope.shared),
         *feature_mounts(),
         reload_mount(),
         storage_import_mount(),

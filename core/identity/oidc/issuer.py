@@ -6,19 +6,21 @@ earlier release initialized has no such record and never gets one, because its v
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 
 from holdfast.core.identity.oidc.records import DEFAULT, Store
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.names import all_names
+from holdfast.core.plugin.replicas import is_secondary
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of
 
 _CLUSTER_ADDRESS = ROOT.shared("default-issuer")
+_REMEDY = "write the address at which clients reach the cluster as issuer, and configure the verifiers with it"
 
 
 def store_cluster_address(txn: Transaction, api_url: str) -> None:
@@ -58,14 +60,20 @@ async def issuer_of(store: Store, ctx: HandlerContext, own: str = "", below: str
     return f"{base}/v1/{ctx.scope.path}identity/oidc{below}"
 
 
-async def diagnose_issuers(view: StorageView) -> AsyncIterator[Finding]:
-    """Report the issuers that are in use and depend on the node."""
+async def diagnose_issuers(
+    ctx: HandlerContext, view: StorageView, addresses: Collection[str]
+) -> AsyncIterator[Finding]:
+    """Report the default issuers in use that verifiers cannot rely on.
+
+    addresses: each member's host and port; empty in a worker, which does not know the members.
+    """
     store = Store(view)
-    if await _stored_address(store):
+    problem = await _find_problem(ctx, store, addresses)
+    if not problem:
         return
     is_configured = bool((await store.config()).issuer)
     if not is_configured and await store.view.list("role", limit=1):
-        yield _varying_issuer("oidc/config")
+        yield Finding("oidc/config", problem, _REMEDY)
     if not await store.view.list("client", limit=1):
         return
     if is_configured and not (isinstance(view, View) and await is_vault_mode(transaction_of(view))):
@@ -73,12 +81,17 @@ async def diagnose_issuers(view: StorageView) -> AsyncIterator[Finding]:
     for name in sorted({DEFAULT, *await all_names(store.view, "provider")}):
         provider = await store.provider(name)
         if provider is not None and provider.allowed and not provider.issuer:
-            yield _varying_issuer(f"oidc/provider/{name}")
+            yield Finding(f"oidc/provider/{name}", problem, _REMEDY)
 
 
-def _varying_issuer(path: str) -> Finding:
-    return Finding(
-        path,
-        "no issuer is set, so each node signs with its own address, and verifiers reject the tokens of other nodes",
-        "write the address at which clients reach the cluster as issuer, and configure the verifiers with it",
-    )
+async def _find_problem(ctx: HandlerContext, store: Store, addresses: Collection[str]) -> str:
+    url = await _stored_address(store)
+    if not url:
+        return "no issuer is set, so each node signs with its own address, and verifiers reject the tokens of others"
+    if not addresses or url == ctx.api_url or url.partition("://")[2] in addresses:
+        return ""
+    if (await store.config()).imported_address:
+        return ""
+    if await is_secondary(store.namespace_view):  # the address belongs to the primary, which checks it
+        return ""
+    return f"no issuer is set, and no member has the default address {url}, where verifiers fetch the keys"

@@ -158,11 +158,10 @@ class Store:
     def __init__(self, view: StorageView) -> None:
         self.namespace_view = view
         self.view = store_of(view, "oidc")
-        self._namespace = view
 
     async def read_briefly(self, path: str) -> bytes | None:
         """Return an encoded record without making it a precondition."""
-        return await read_briefly(self._namespace, f"{IDENTITY_NAME}/oidc/{path}")
+        return await read_briefly(self.namespace_view, f"{IDENTITY_NAME}/oidc/{path}")
 
     async def get(self, path: str, kind: type[T]) -> T | None:
         """Return the record at a path, or None."""

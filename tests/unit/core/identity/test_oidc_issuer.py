@@ -69,3 +69,20 @@ async def test_upgraded_cluster_warns_until_each_issuer_in_use_is_set(vault_mode
     assert await warnings(node) == ([provider] if vault_mode else [])
     await node.ask("update", provider, {"issuer": SECOND})
     assert await warnings(node) == []
+
+
+async def test_new_cluster_warns_once_no_member_has_the_default_address() -> None:
+    founder = await CoreNode(api_url=FIRST).bootstrap()
+    await add_role_and_client(founder)
+    node = CoreNode(founder.consensus, keyring=founder.barrier.keyring, api_url=SECOND)
+    node.token = founder.token
+    members = node.consensus.members
+    members["first"] = Member(node_id="first", cluster_address="first.test:8201", api_address="first.test:8200")
+    assert await warnings(node) == []
+    del members["first"]
+    assert await issuers(node) == {FIRST}
+    paths = ["identity/oidc/config", "identity/oidc/provider/default"]
+    assert await warnings(node) == paths
+    for path in paths:
+        await node.ask("update", path, {"issuer": FIRST})
+    assert await warnings(node) == []
