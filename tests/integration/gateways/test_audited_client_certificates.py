@@ -1,6 +1,8 @@
 """Every API records a client's TLS certificate in the audit log."""
 
 import json
+import ssl
+from datetime import UTC, datetime
 from pathlib import Path
 
 import boto3
@@ -9,8 +11,11 @@ import pytest
 import requests
 from botocore.config import Config
 from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
 from support.running import DEADLINE_S, running_cluster
 
+from holdfast.core.audit.trail import serial_number
 from holdfast.proto.v1 import kv_pb2, kv_pb2_grpc
 
 
@@ -51,3 +56,13 @@ def test_read_of_a_secret_is_audited_with_the_certificate(tmp_path: Path) -> Non
         serial = str(x509.load_pem_x509_certificate(certificate.read_bytes()).serial_number)
         reads = [entry for entry in entries if entry.get("path") == "secret/data/db"]
         assert [read.get("client_certificate_serial_number") for read in reads] == [serial] * 10
+
+
+def test_version_2_certificate_does_not_fail_the_entry() -> None:
+    key = Ed25519PrivateKey.generate()
+    name = x509.Name.from_rfc4514_string("CN=client")
+    time = datetime(2020, 1, 1, tzinfo=UTC)
+    builder = x509.CertificateBuilder().subject_name(name).issuer_name(name).public_key(key.public_key())
+    certificate = builder.serial_number(7).not_valid_before(time).not_valid_after(time).sign(key, None)
+    der = certificate.public_bytes(Encoding.DER).replace(bytes.fromhex("a003020102"), bytes.fromhex("a003020101"), 1)
+    assert serial_number(ssl.DER_cert_to_PEM_cert(der)) == "unreadable"
