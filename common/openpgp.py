@@ -20,6 +20,6 @@ def decode_key_file(content: bytes) -> str:
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell redirects output
         return content.decode("utf-16", errors="replace").strip()
     content = content.removeprefix(codecs.BOM_UTF8)
-    if content.isascii() or b"-----BEGIN PGP" in content:
+    if content.isascii() or b"-----BEGIN" in content:
         return content.decode(errors="replace").strip()
     return base64.b64encode(content).decode()
