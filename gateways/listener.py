@@ -117,7 +117,9 @@ class Gateways:
             await self._azure(scope, receive, send)
             return
         if self._ui is not None and self._ui.serves(scope):
-            await self._ui(scope, receive, with_custom_headers(send, settings.ui_headers))
+            # A security policy that was written for the UI would block the login page's inline script.
+            custom = {} if self._ui.is_login_page(scope["path"]) else settings.ui_headers
+            await self._ui(scope, receive, with_custom_headers(send, custom))
             return
         await send_error(send, 404, "nothing is served here: Vault's API is below /v1/")
 

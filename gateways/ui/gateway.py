@@ -128,10 +128,14 @@ class UiGateway:
             return False
         return is_login_path(path) if self._login_only else path in ("/", "/ui") or path.startswith(_PREFIX)
 
+    def is_login_page(self, path: str) -> bool:
+        """Return whether a path that this gateway serves returns the OIDC providers' page."""
+        return self._login_only or _PROVIDER_PATH.fullmatch(path) is not None
+
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:  # noqa: ARG002  (ASGI)
         """Serve one request for which `serves` is true."""
         path: str = scope["path"]
-        page = _LOGIN_PAGE if self._login_only or _PROVIDER_PATH.fullmatch(path) else _PAGE
+        page = _LOGIN_PAGE if self.is_login_page(path) else _PAGE
         if not path.startswith(_PREFIX):
             await self._respond(send, 307, [(b"location", _PREFIX.encode()), (b"content-length", b"0")])
         elif page not in self._files:

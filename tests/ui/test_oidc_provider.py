@@ -178,6 +178,54 @@ def test_kept_session_ends(ui: Ui, tenant: Tenant, cause: str) -> None:
     assert silent_error(ui, wiki) == "login_required"
 
 
+def test_session_is_not_used_for_the_hint_of_another_user(ui: Ui, tenant: Tenant) -> None:
+    tenant.write(PROVIDER, keep_session=True)
+    tenant.write("auth/staff/users/bob", password=PASSWORD)
+    wiki = tenant.register("wiki")
+    wiki.begin(ui)
+    log_in(ui, "bob")
+    wiki.finish(ui)
+    bob = wiki.id_token
+    start_session(ui, wiki, prompt="login")
+    assert silent_error(ui, wiki, id_token_hint=wiki.id_token) is None
+    assert silent_error(ui, wiki, id_token_hint=bob) == "login_required"
+
+
+def test_logout_reports_a_failed_revocation(ui: Ui, tenant: Tenant) -> None:
+    tenant.write(PROVIDER, keep_session=True)
+    wiki = tenant.register("wiki")
+    start_session(ui, wiki)
+    ui.page.route("**/revoke-self", lambda route: route.abort())
+    ui.page.goto(wiki.metadata["end_session_endpoint"])
+    ui.click("Log out")
+    ui.expect_text("could not be revoked")
+    assert silent_error(ui, wiki) == "login_required"
+
+
+def test_login_that_awaits_consent_ends_when_idle(ui: Ui, tenant: Tenant) -> None:
+    tenant.register("wiki").begin(ui, prompt="consent")
+    log_in(ui)
+    ui.expect_text("Continue as ada?")
+    ui.page.evaluate("() => { const now = Date.now; Date.now = () => now() + 15 * 60000 }")
+    ui.click("Continue")
+    ui.expect_text("unused for too long")
+
+
+def test_response_of_another_route_allows_no_redirect(ui: Ui, tenant: Tenant) -> None:
+    ui.page.route("**/login-options?*", lambda route: route.fulfill(json={"data": {}}))
+    tenant.register("wiki").begin(ui, prompt="none")
+    ui.expect_text("Cannot log in")
+
+
+def test_custom_security_policy_of_the_ui_does_not_block_the_login(ui: Ui, api: Api, tenant: Tenant) -> None:
+    header = "sys/config/ui/headers/Content-Security-Policy"
+    api.write(header, {"values": ["script-src 'self'"]})
+    try:
+        start_session(ui, tenant.register("wiki"))
+    finally:
+        api.delete(header)
+
+
 def test_login_with_mfa(ui: Ui, tenant: Tenant) -> None:
     method = tenant.write("identity/mfa/method/totp", issuer="Acme", enable_self_enrollment=True)["method_id"]
     tenant.write("identity/mfa/login-enforcement/all", mfa_method_ids=[method], auth_method_types=["userpass"])

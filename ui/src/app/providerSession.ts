@@ -5,7 +5,7 @@
  * localStorage has it masked with random bytes, and a session cookie has the mask. Neither part reveals the token,
  * and closing the browser discards the cookie.
  */
-import { api } from "../api/client";
+import { api, hasStatus, isDenied } from "../api/client";
 import { IDLE_MS, type Session } from "./session";
 
 const KEY = "holdfast.provider";
@@ -39,10 +39,14 @@ function load(): ProviderSession | undefined {
   }
 }
 
-/** Revoke a session's token, unless the user entered it. A token that cannot be revoked is left to expire. */
-export async function revokeIssuedToken({ token, namespace, issued }: Session): Promise<void> {
-  if (!issued) return;
-  await api.write("auth/token/revoke-self", {}, { token, namespace, timeoutMs: REVOKE_TIMEOUT_MS }).catch(() => {});
+/** Revoke a session's token, unless the user entered it. Return false if the cluster was unavailable. */
+export async function revokeIssuedToken({ token, namespace, issued }: Session): Promise<boolean> {
+  try {
+    if (issued) await api.write("auth/token/revoke-self", {}, { token, namespace, timeoutMs: REVOKE_TIMEOUT_MS });
+    return true;
+  } catch (error) {
+    return isDenied(error) || hasStatus(error, 400); // it has already ended, or it is a batch token
+  }
 }
 
 /** Keep a new login, in place of the previous one. */
@@ -71,9 +75,10 @@ export async function findProviderSession(namespace: string): Promise<Session | 
   return session?.namespace === namespace ? session : undefined;
 }
 
-export async function endProviderSession(): Promise<void> {
+/** Remove the session from the browser, and return the result of `revokeIssuedToken`. */
+export async function endProviderSession(): Promise<boolean> {
   const session = load();
   localStorage.removeItem(KEY);
   setMask("");
-  if (session) await revokeIssuedToken(session);
+  return !session || revokeIssuedToken(session);
 }

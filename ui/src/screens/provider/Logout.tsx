@@ -2,18 +2,12 @@ import { useState } from "preact/hooks";
 import { endProviderSession } from "../../app/providerSession";
 import { Alert, Form } from "../../components";
 import { EntryPage } from "../entry/EntryPage";
-import { describe, parameters, readLoginOptions, redirect } from "./protocol";
-
-/** The ID token is not verified, because it only selects the client whose redirect URIs apply. */
-function findClientId(): string | undefined {
-  const claims = parameters.id_token_hint?.split(".")[1];
-  return parameters.client_id ?? (claims && JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/"))).aud);
-}
+import { describe, parameters, readHint, readLoginOptions, redirect } from "./protocol";
 
 async function returnToApplication(): Promise<void> {
   const uri = parameters.post_logout_redirect_uri;
   if (!uri) return;
-  await readLoginOptions(findClientId(), uri);
+  await readLoginOptions(parameters.client_id ?? readHint().aud, uri);
   redirect(uri);
 }
 
@@ -22,15 +16,16 @@ export function Logout() {
   const [done, setDone] = useState(false);
   const [problem, setProblem] = useState("");
   const logOut = async () => {
-    await endProviderSession();
+    const hasEnded = await endProviderSession();
     setDone(true);
-    await returnToApplication().catch((error) => setProblem(describe(error)));
+    if (!hasEnded) return setProblem("Your token could not be revoked, and remains valid until it expires.");
+    await returnToApplication().catch((error) => setProblem(`Cannot return to the application: ${describe(error)}`));
   };
   const note = <p>Applications keep their own sessions, so log out of each of them too.</p>;
   return done ? (
     <EntryPage title="You are logged out">
       {note}
-      {problem && <Alert tone="warning">Cannot return to the application: {problem}</Alert>}
+      {problem && <Alert tone="warning">{problem}</Alert>}
     </EntryPage>
   ) : (
     <EntryPage title="Log out">

@@ -7,7 +7,7 @@ import {
   revokeIssuedToken,
 } from "../../app/providerSession";
 import { currentNamespace } from "../../app/router";
-import type { Session } from "../../app/session";
+import { IDLE_MS, type Session } from "../../app/session";
 import type { Application } from "../entry/Login";
 import { isOidcCallback } from "../entry/oidc";
 import {
@@ -15,6 +15,7 @@ import {
   type LoginOptions,
   oauthErrorOf,
   parameters,
+  readHint,
   readLoginOptions,
   redirect,
   requestCode,
@@ -39,6 +40,8 @@ export const application: Application = {
 
 /** Unset while the server has not accepted the redirect URI. */
 let options: LoginOptions | undefined;
+
+let loggedInAt = 0;
 
 export const keepsSession = (): boolean => Boolean(options?.keep_session);
 
@@ -66,6 +69,7 @@ export async function begin(): Promise<Step> {
   if (!keepsSession() || application.maxAge === 0 || isOidcCallback()) return askForLogin();
   const session = await findProviderSession(currentNamespace());
   if (!session) return askForLogin();
+  if (parameters.id_token_hint && readHint().sub !== session.user) return askForLogin();
   if (prompts.has("consent") || prompts.has("select_account")) return { kind: "confirm", session, isNew: false };
   return continueSession(session);
 }
@@ -86,12 +90,14 @@ export async function continueSession({ token, namespace }: Session): Promise<St
 }
 
 export async function acceptLogin(session: Session): Promise<Step> {
+  loggedInAt = Date.now();
   return prompts.has("consent") ? { kind: "confirm", session, isNew: true } : finishLogin(session);
 }
 
 /** Authorize with a new session, and then keep or revoke it. */
 export async function finishLogin(session: Session): Promise<Step> {
   try {
+    if (Date.now() - loggedInAt >= IDLE_MS) throw new Error("This login was unused for too long. Log in again.");
     // A login for this request satisfies any max_age, including 0. A token that the user entered may be old.
     const code = await requestCode(session.token, session.issued ? undefined : maxAge);
     await (keepsSession() ? keepProviderSession(session) : revokeIssuedToken(session));

@@ -12,8 +12,22 @@ export interface LoginOptions {
 }
 
 /** Throws ApiError unless the client has registered the redirect URI. */
-export function readLoginOptions(client_id?: string, redirect_uri?: string): Promise<LoginOptions> {
-  return request("GET", `${PROVIDER}/login-options`, { query: { client_id, redirect_uri }, token: "" });
+export async function readLoginOptions(client_id?: string, redirect_uri?: string): Promise<LoginOptions> {
+  const path = `${PROVIDER}/login-options`;
+  const options = await request<LoginOptions>("GET", path, { query: { client_id, redirect_uri }, token: "" });
+  // A link determines the path, so a success counts only if this route sent it.
+  if (typeof options.keep_session !== "boolean") throw new ApiError(404, `Nothing exists at ${path}.`, path);
+  return options;
+}
+
+/** Return the claims of `id_token_hint`. They are not verified, so they must not grant anything. */
+export function readHint(): { aud?: string; sub?: string } {
+  const claims = parameters.id_token_hint?.split(".")[1] ?? "";
+  try {
+    return { ...JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/"))) };
+  } catch {
+    return {};
+  }
 }
 
 export async function requestCode(token: string, max_age?: string): Promise<string> {
