@@ -219,14 +219,10 @@ def test_denied_list_does_not_claim_that_engine_is_unusable(ui: Ui, api: Api) ->
     api.write("use-pki/root/generate/internal", {"common_name": "Example Root", "key_type": "ec", "ttl": "720h"})
     api.write("use-pki/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
     api.write("use-transit/keys/app", {})
-    rules = [
-        f'path "{path}" {{ capabilities = ["update"] }}' for path in ("use-pki/issue/web", "use-transit/encrypt/app")
-    ]
+    rules = [f'path "{path}" {{ capabilities = ["update"] }}' for path in ("use-pki/issue/*", "use-transit/encrypt/*")]
     token = api.create_token("engine-user", " ".join(rules))
     page = ui.open("/certificates?mount=use-pki", token=token)
-    ui.expect_text("You cannot list the certificates")
-    ui.expect_text("The request to list use-pki/certs")
-    ui.click("Issue")
+    ui.expect_text("Your policies do not allow listing")
     ui.fill("Role", "web")
     ui.fill("Common name", "shop.example.com")
     ui.click("Issue")
@@ -235,7 +231,7 @@ def test_denied_list_does_not_claim_that_engine_is_unusable(ui: Ui, api: Api) ->
     ui.expect_text("You cannot list the keys")
     ui.fill("Open by name", "app")
     ui.click("Open")
-    ui.expect_text("You cannot read this key's settings")
+    ui.expect_text("Use app")
     ui.fill("Plaintext", "order")
     ui.click("Encrypt the plaintext")
     ui.expect_text("vault:v1:")

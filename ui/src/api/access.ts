@@ -65,6 +65,15 @@ export function grantsAnythingUnder(grants: Grant[], prefix: string): boolean {
   );
 }
 
+/** Return the names that the grants spell out for the capture of a path, such as `pki/issue/{role}`. */
+export function grantedNames(grants: Grant[], template: string): string[] {
+  const [prefix = "", suffix = ""] = template.split(/\{\w+\}/);
+  const names = resolveGrants(grants, prefix)
+    .filter(({ path, glob, mayBeExact }) => (!glob || mayBeExact) && path.startsWith(prefix) && path.endsWith(suffix))
+    .map(({ path }) => path.slice(prefix.length, path.length - suffix.length));
+  return [...new Set(names)].filter((name) => name && !name.includes("/")).sort();
+}
+
 /** Return a function that tells whether a rule under a prefix grants what an action needs. It is true while unknown. */
 export function useGrantedUnder(): (prefix: string, needs: Needs) => boolean {
   const grants = useQuery(readGrants, []).data ?? EVERYTHING;

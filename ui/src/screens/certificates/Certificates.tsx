@@ -1,13 +1,13 @@
 /** The certificates of a PKI engine, ordered by expiry. */
 import { Ban, Download, FileBadge, Plus } from "lucide";
 import { useState } from "preact/hooks";
-import { api } from "../../api/client";
+import { useGrantedUnder } from "../../api/access";
+import { api, isDenied } from "../../api/client";
 import { usePages } from "../../api/paging";
 import { useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import {
   Allowed,
-  AllowedUnder,
   Async,
   Badge,
   Button,
@@ -23,6 +23,7 @@ import {
   Segmented,
   Stat,
   Table,
+  Tabs,
   Time,
   toast,
 } from "../../components";
@@ -31,62 +32,47 @@ import { formatCount } from "../../lib/format";
 import { matchesFilter } from "../../lib/text";
 import { RoleOperation } from "../credentials/RoleOperation";
 import { MountScreen } from "../mounts/MountScreen";
+import { Issuers } from "./Issuers";
+import { STATUSES, type Status, StatusBadge, type Summary, withStatuses } from "./status";
 
-interface Certificate {
-  serial: string;
-  common_name: string;
-  dns_names: string[];
-  issuer: string;
-  is_ca: boolean;
-  not_before: string;
-  not_after: string;
-  revocation_time: number;
-}
+type Certificate = Summary & { serial: string };
 
 const PAGE_SIZE = 5000;
-const DAY_MS = 86_400_000;
 const VIEWS = ["Valid", "Expiring", "Expired", "Revoked", "All"] as const;
 
-const STATUSES = {
-  week: ["Under 7 days", "danger"],
-  month: ["Under 30 days", "warning"],
-  valid: ["Valid", "success"],
-  expired: ["Expired", "neutral"],
-  revoked: ["Revoked", "neutral"],
-} as const;
-type Status = keyof typeof STATUSES;
-
 const VIEW_STATUSES: Record<(typeof VIEWS)[number], Status[]> = {
-  Valid: ["week", "month", "valid"],
+  Valid: ["week", "month", "valid", "replaced"],
   Expiring: ["week", "month"],
   Expired: ["expired"],
   Revoked: ["revoked"],
   All: Object.keys(STATUSES) as Status[],
 };
 
-function statusOf({ not_after, revocation_time }: Certificate): Status {
-  const days = (Date.parse(not_after) - Date.now()) / DAY_MS;
-  return revocation_time ? "revoked" : days <= 0 ? "expired" : days < 7 ? "week" : days < 30 ? "month" : "valid";
-}
-
-function StatusBadge({ certificate }: { certificate: Certificate }) {
-  const [label, tone] = STATUSES[statusOf(certificate)];
-  return <Badge tone={tone}>{label}</Badge>;
-}
-
 const nameOf = ({ common_name, dns_names, serial }: Certificate) => common_name || dns_names[0] || serial;
 
 export function Certificates() {
+  const showsIssuers = useLocation().query.get("view") === "Issuers";
   return (
     <MountScreen
       title="Certificates"
-      description="Issued certificates, the next to expire first."
+      description="Issued certificates, the next to expire first, and their issuers."
       icon={FileBadge}
       to="/certificates"
       types={["pki"]}
       task={{ label: "Set up a CA", to: "/guided/ca" }}
     >
-      {({ name }) => <CertificateList mount={name} />}
+      {({ name: mount }) => (
+        <>
+          <Tabs
+            current={showsIssuers ? "Issuers" : "Issued"}
+            tabs={[
+              { label: "Issued", to: "/certificates", query: { mount } },
+              { label: "Issuers", to: "/certificates", query: { mount, view: "Issuers" } },
+            ]}
+          />
+          {showsIssuers ? <Issuers mount={mount} /> : <CertificateList mount={mount} />}
+        </>
+      )}
     </MountScreen>
   );
 }
@@ -105,16 +91,24 @@ function CertificateList({ mount }: { mount: string }) {
     (page) => page.length >= PAGE_SIZE,
     [mount],
   );
-  const all = pages.data?.flat() ?? [];
-  const count = (...statuses: Status[]) => all.filter((certificate) => statuses.includes(statusOf(certificate))).length;
+  const mayIssue = useGrantedUnder()(`${mount}/issue/`, [["create", "update"]]);
+  const all = withStatuses(pages.data?.flat() ?? []);
+  const count = (...statuses: Status[]) => all.filter((certificate) => statuses.includes(certificate.status)).length;
   const rows = all
     .filter(
       (one) =>
-        VIEW_STATUSES[view].includes(statusOf(one)) &&
+        VIEW_STATUSES[view].includes(one.status) &&
         matchesFilter(filter, one.common_name, one.serial, ...one.dns_names),
     )
     .sort((a, b) => (Date.parse(a.not_after) - Date.parse(b.not_after)) * (view === "Expired" ? -1 : 1));
   const serial = query.get("serial");
+  if (isDenied(pages.error) && mayIssue && !serial) {
+    return (
+      <Card title="Issue a certificate" description="Your policies do not allow listing the issued certificates.">
+        <RoleOperation mount={mount} list="roles" template="issue/{role}" submitLabel="Issue" />
+      </Card>
+    );
+  }
   const setUp = (
     <LinkButton variant="primary" to="/guided/ca" query={{ mount }}>
       Set up a CA
@@ -131,17 +125,17 @@ function CertificateList({ mount }: { mount: string }) {
             {count("month")}
           </Stat>
           <Stat label="Valid for longer">{count("valid")}</Stat>
-          <Stat label="Expired or revoked">{count("expired", "revoked")}</Stat>
+          <Stat label="Replaced, expired or revoked">{count("replaced", "expired", "revoked")}</Stat>
         </div>
       )}
       <div class="row">
         <SearchField label="Filter by name or serial number" value={filter} onChange={setFilter} />
         <Segmented label="Status" options={VIEWS} value={view} onChange={(name) => setQuery({ view: name })} />
-        <AllowedUnder path={`${mount}/issue/`}>
+        {mayIssue && (
           <Button variant="primary" icon={Plus} onClick={() => setIssuing(true)}>
             Issue
           </Button>
-        </AllowedUnder>
+        )}
       </div>
       <Card flush>
         <LoadMore onLoad={pages.loadMore}>
@@ -177,7 +171,7 @@ function CertificateList({ mount }: { mount: string }) {
                   ),
                 },
                 { header: "Expires", cell: ({ not_after }) => <Time value={not_after} /> },
-                { header: "Status", secondary: true, cell: (row) => <StatusBadge certificate={row} /> },
+                { header: "Status", secondary: true, cell: (row) => <StatusBadge status={row.status} /> },
                 { header: "Issuer", secondary: true, cell: ({ issuer }) => <span class="muted">{issuer}</span> },
                 {
                   header: "Serial number",
@@ -214,7 +208,7 @@ function CertificateDialog({
 }: {
   mount: string;
   serial: string;
-  summary?: Certificate;
+  summary?: Certificate & { status: Status };
   onRevoked: () => void;
 }) {
   const path = `${mount}/cert/${serial}`;
@@ -236,7 +230,7 @@ function CertificateDialog({
           <>
             <Details
               items={[
-                ["Status", summary && <StatusBadge certificate={summary} />],
+                ["Status", summary && <StatusBadge status={summary.status} />],
                 ["DNS names", summary?.dns_names.join(", ")],
                 ["Issuer", summary?.issuer],
                 ["Valid from", summary && <Time absolute value={summary.not_before} />],

@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { grantedNames, readGrants } from "../../api/access";
 import { api } from "../../api/client";
 import { useQuery } from "../../api/query";
 import { Async, Empty, LinkButton, Loading, Select } from "../../components";
@@ -15,12 +16,15 @@ interface RoleOperationProps {
   onDone?: () => void;
 }
 
-/** Runs an operation for a role. If the token cannot list the roles, the user types the role's name. */
+const ANOTHER_ROLE = { value: "", label: "Another role…" };
+
+/** Runs an operation for a role. If the token cannot list the roles, it offers those that its policies name. */
 export function RoleOperation({ mount, list, template, ...form }: RoleOperationProps) {
   const endpoints = useEndpoints(mount);
   const roles = useQuery((signal) => api.list(`${mount}/${list}`, { signal }), [mount, list]);
   const [chosen, setChosen] = useState<string>();
-  if (roles.loading) return <Loading />;
+  const grants = useQuery(readGrants, []);
+  if (roles.loading || grants.loading) return <Loading />;
   const names = roles.data?.keys;
   if (names?.length === 0) {
     const create = (
@@ -35,7 +39,11 @@ export function RoleOperation({ mount, list, template, ...form }: RoleOperationP
     );
   }
   const selectable = names?.every((name) => !name.endsWith("/")) ? names : undefined;
-  const role = chosen ?? selectable?.[0];
+  const granted = grantedNames(grants.data ?? [], `${mount}/${template}`).filter(
+    (name) => names?.includes(name) ?? true,
+  );
+  const options = selectable ?? (granted.length > 0 && [...granted, ANOTHER_ROLE]);
+  const role = chosen ?? granted[0] ?? selectable?.[0];
   const shape = (text: string) => text.replace(/\{\w+\}/, "{}");
   return (
     <Async query={endpoints}>
@@ -46,9 +54,9 @@ export function RoleOperation({ mount, list, template, ...form }: RoleOperationP
         if (!endpoint || !operation) return <Empty title="The engine does not support this operation" />;
         return (
           <>
-            {selectable && (
+            {options && (
               <div class="field-grid">
-                <Select label="Role" options={selectable} value={role ?? ""} onChange={setChosen} />
+                <Select label="Role" options={options} value={role ?? ""} onChange={setChosen} />
               </div>
             )}
             <OperationForm

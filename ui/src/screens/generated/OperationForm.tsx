@@ -53,6 +53,7 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   const [captures, setCaptures] = useState(endpoint.captures.map((_, index) => fixed[index] ?? ""));
   const [edits, setEdits] = useState<Edits>({});
   const [outcome, setOutcome] = useState<Outcome>();
+  const [fileName, setFileName] = useState("");
   const [confirming, setConfirming] = useState(false);
   const path = fillPath(mount, endpoint, captures);
   const fields = operation.freeForm ? [...operation.fields, OTHER_PARAMETERS] : operation.fields;
@@ -60,6 +61,7 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   const execute = async () => {
     setOutcome(undefined);
     const { other_parameters, ...values } = changedValues(fields, edits);
+    setFileName(String(values.common_name ?? captures.at(-1) ?? ""));
     setOutcome(await run(path, operation, { ...(isJsonObject(other_parameters) ? other_parameters : {}), ...values }));
     onDone?.();
   };
@@ -103,7 +105,7 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
       )}
       {outcome &&
         ("response" in outcome ? (
-          <Result response={withEnvelope(outcome.response)} fields={operation.response} />
+          <Result response={withEnvelope(outcome.response)} fields={operation.response} fileName={fileName} />
         ) : (
           <section class="stack" aria-label="Result">
             {outcome.text && <CodeBlock text={outcome.text} label="response" />}

@@ -6,6 +6,7 @@ import { Link } from "../../app/router";
 import { Alert, Checkbox, CodeBlock, CopyButton, Details, MaskedValue, PolicyLinks, Time } from "../../components";
 import { formatDuration } from "../../lib/format";
 import { displayJson, type Json, type JsonObject } from "../../lib/json";
+import { IssuedFiles } from "./IssuedFiles";
 import type { ResponseFields, Schema } from "./model";
 import { formatExactDuration, isEmptyValue } from "./values";
 
@@ -100,8 +101,15 @@ function withCopyButton([label, value]: Item): Item {
 
 const scrollIntoView = (element: HTMLElement | null) => element?.scrollIntoView({ block: "nearest" });
 
+interface ResultProps {
+  response: Envelope<JsonObject | null>;
+  fields?: ResponseFields;
+  /** The name of downloaded files, without a suffix. */
+  fileName?: string;
+}
+
 /** The result of an operation, which may contain credentials. */
-export function Result({ response, fields }: { response: Envelope<JsonObject | null>; fields?: ResponseFields }) {
+export function Result({ response, fields, fileName }: ResultProps) {
   const { data, auth, warnings, lease_id, lease_duration = 0 } = response;
   const items = [...itemsOf(auth ?? {}, AUTH_FIELDS), ...itemsOf(data ?? {}, fields)]
     .filter(hasValue)
@@ -128,6 +136,7 @@ export function Result({ response, fields }: { response: Envelope<JsonObject | n
           {warning}
         </Alert>
       ))}
+      <IssuedFiles name={fileName || "certificate"} data={data} fields={fields} />
       {items.length > 0 && <Details items={items} />}
     </section>
   );

@@ -16,6 +16,7 @@ import {
   Tabs,
   toast,
 } from "../../components";
+import { Issuers } from "../certificates/Issuers";
 import { SOURCES } from "../credentials/Credentials";
 import { CollectionView, Setting } from "../generated/CollectionView";
 import {
@@ -83,7 +84,8 @@ function MainScreenLink({ mount: { type, name } }: { mount: Mount }) {
 function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; onTuned: () => void }) {
   const path = KINDS[kind].prefix + mount.name;
   const to = `${KINDS[kind].screen}/${mount.name}`;
-  const wanted = useLocation().query.get("view");
+  const parameters = useLocation().query;
+  const wanted = parameters.get("view");
   const loaded = useEndpoints(path);
   return (
     <Async query={loaded}>
@@ -111,7 +113,11 @@ function MountViews({ kind, mount, onTuned }: { kind: MountKind; mount: Mount; o
               current={view?.label ?? ""}
               tabs={views.map(({ id, label }) => ({ label, to, query: { view: id } }))}
             />
-            {collection && <CollectionView key={view?.id} {...{ endpoints, collection, to, query }} mount={path} />}
+            {mount.type === "pki" && view?.id === "issuers" && !parameters.get("item") ? (
+              <Issuers mount={path} />
+            ) : (
+              collection && <CollectionView key={view?.id} {...{ endpoints, collection, to, query }} mount={path} />
+            )}
             {view?.id === "settings" && <Settings mount={path} settings={settings} to={to} />}
             {view?.id === "tuning" && <Tuning kind={kind} mount={mount} onTuned={onTuned} />}
             {view?.id === "operations" && <Operations {...{ endpoints, to, query }} mount={path} />}

@@ -36,10 +36,11 @@ interface KeyProps {
 }
 
 export function KeyActions({ actions, ...key }: KeyProps & { actions: Action[] }) {
-  const [action, setAction] = useState(actions[0] ?? "HMAC");
+  const [chosen, setAction] = useState<Action>();
+  const action = actions.find((one) => one === chosen) ?? actions[0] ?? "HMAC";
   return (
     <Card
-      title="Use this key"
+      title={`Use ${key.name}`}
       actions={<Segmented label="Action" options={actions} value={action} onChange={setAction} />}
     >
       <ActionForm key={action} action={action} {...key} />

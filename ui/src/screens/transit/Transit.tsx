@@ -1,8 +1,9 @@
 /** The keys of a transit engine: their versions and settings, and encryption and signing with them. */
 import { ArrowLeft, KeyRound, Plus, RotateCw, Settings, Trash2 } from "lucide";
 import { useState } from "preact/hooks";
+import { type Grant, grantedNames, readGrants } from "../../api/access";
 import { api, isDenied } from "../../api/client";
-import { useQuery } from "../../api/query";
+import { useCapabilities, useQuery } from "../../api/query";
 import { Link, setQuery, useLocation } from "../../app/router";
 import {
   Allowed,
@@ -61,8 +62,25 @@ export function Transit() {
   );
 }
 
+function grantedKeys(grants: Grant[], mount: string): string[] {
+  const routes = ["keys", ...actionsOf(undefined).map((action) => action.toLowerCase())];
+  return [...new Set(routes.flatMap((route) => grantedNames(grants, `${mount}/${route}/{name}`)))].sort();
+}
+
+/** List the keys. If that is denied, return those that the token's policies name, if any. */
+async function listKeys(mount: string, signal: AbortSignal): Promise<{ keys: string[]; fromPolicies?: boolean }> {
+  try {
+    return await api.list(`${mount}/keys`, { signal });
+  } catch (error) {
+    const keys = isDenied(error) ? grantedKeys(await readGrants(signal), mount) : [];
+    if (keys.length === 0) throw error;
+    return { keys, fromPolicies: true };
+  }
+}
+
 function KeyList({ mount }: { mount: string }) {
-  const keys = useQuery((signal) => api.list(`${mount}/keys`, { signal }), [mount]);
+  const keys = useQuery((signal) => listKeys(mount, signal), [mount]);
+  const fromPolicies = keys.data?.fromPolicies;
   const [filter, setFilter] = useState("");
   const [newName, setNewName] = useState<string>();
   const path = `${mount}/keys/${newName?.trim()}`;
@@ -77,7 +95,7 @@ function KeyList({ mount }: { mount: string }) {
           </Button>
         </AllowedUnder>
       </div>
-      <Card flush>
+      <Card flush title={fromPolicies ? "Keys that your policies name" : undefined}>
         <Async query={keys} denied={{ title: "You cannot list the keys", advice: "To use a key, open it by name." }}>
           {(data) => (
             <Table
@@ -104,7 +122,7 @@ function KeyList({ mount }: { mount: string }) {
             />
           )}
         </Async>
-        {isDenied(keys.error) && <OpenByName onOpen={open} />}
+        {(fromPolicies || isDenied(keys.error)) && <OpenByName onOpen={open} />}
       </Card>
       {newName !== undefined && (
         <Dialog wide title="Create key" onClose={close}>
@@ -137,6 +155,11 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
   const stored = useQuery((signal) => api.read<Key>(path, { signal }), [path]);
   const [configuring, setConfiguring] = useState(false);
   const key = stored.data;
+  const pathOf = (action: Action) => `${mount}/${action.toLowerCase()}/${name}`;
+  const can = useCapabilities(actionsOf(undefined).map(pathOf));
+  const uses = actionsOf(key).filter((action) => can(pathOf(action), "create", "update"));
+  // A policy often allows encryption with a key that it does not allow to read.
+  const isUseOnly = isDenied(stored.error) && uses.length > 0;
   const rotate = async () => {
     await api.write(`${path}/rotate`);
     toast(`Rotated ${name}`);
@@ -182,31 +205,29 @@ function KeyPage({ mount, name }: { mount: string; name: string }) {
           Keys
         </LinkButton>
       </div>
-      <Card title={name} actions={actions}>
-        <Async
-          query={stored}
-          denied={{ title: "You cannot read this key's settings", advice: "Using the key does not require them." }}
-        >
-          {(data) => (
-            <Details
-              items={[
-                ["Type", data.type],
-                ["Latest version", data.latest_version],
-                ["Oldest usable version", data.min_decryption_version],
-                [
-                  "Automatic rotation",
-                  data.auto_rotate_period ? `Every ${formatDuration(data.auto_rotate_period)}` : "Off",
-                ],
-                ["Exportable", data.exportable ? "Yes" : "No"],
-                ["Deletion", data.deletion_allowed ? "Allowed" : "Not allowed"],
-              ]}
-            />
-          )}
-        </Async>
-      </Card>
-      {/* A policy often allows encryption with a key that it does not allow to read. */}
-      {(key || isDenied(stored.error)) && (
-        <KeyActions mount={mount} name={name} actions={actionsOf(key)} derived={key?.derived} />
+      {!isUseOnly && (
+        <Card title={name} actions={actions}>
+          <Async query={stored}>
+            {(data) => (
+              <Details
+                items={[
+                  ["Type", data.type],
+                  ["Latest version", data.latest_version],
+                  ["Oldest usable version", data.min_decryption_version],
+                  [
+                    "Automatic rotation",
+                    data.auto_rotate_period ? `Every ${formatDuration(data.auto_rotate_period)}` : "Off",
+                  ],
+                  ["Exportable", data.exportable ? "Yes" : "No"],
+                  ["Deletion", data.deletion_allowed ? "Allowed" : "Not allowed"],
+                ]}
+              />
+            )}
+          </Async>
+        </Card>
+      )}
+      {(key || isUseOnly) && uses.length > 0 && (
+        <KeyActions mount={mount} name={name} actions={uses} derived={key?.derived} />
       )}
       {key?.keys && (
         <Card flush title="Versions">
