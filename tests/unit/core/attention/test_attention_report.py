@@ -18,7 +18,6 @@ from holdfast.server import plugins
 
 EXEMPT = {
     ("auth", "approle"): "it only deletes secret IDs that logins already reject",
-    ("secret"): "it only deletes tokens that no longer decode",
 }
 """Why a built-in plugin's periodic work cannot be overdue in a way that matters."""
 
