@@ -14,7 +14,7 @@ from support.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
 from support.client_count import CountingNode
 from support.core_node import CoreNode
 from support.feature_levels import set_level
-from support.node.pki import pki, work
+from support.node.pki import crl, pki, work
 
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme.problems import Problem
@@ -161,6 +161,12 @@ async def test_fields_of_wrong_type_are_rejected_and_not_stored() -> None:
     client.account = ""
     with pytest.raises(AcmeProblem, match="badPublicKey"):
         await client.ask(f"{client.directory}/new-account", {}, jwk={"kty": []})
+
+
+async def test_account_works_under_another_url_of_the_mount() -> None:
+    client = await AcmeClient(await node()).register()
+    client.account = client.account.replace(BASE, "https://other-region.test/v1/pki")
+    assert await client.order("www.example.com")
 
 
 async def test_unusable_issuer_is_not_a_client_error() -> None:
@@ -323,6 +329,7 @@ async def test_a_certificate_is_revoked_for_its_account_or_its_key() -> None:
     with pytest.raises(AcmeProblem, match="badRevocationReason"):
         await client.ask(url, {"certificate": b64(first), "reason": 7})
     await client.ask(url, {"certificate": b64(first), "reason": 1})
+    assert (await crl(made))[0].extensions[0].value.reason is x509.ReasonFlags.key_compromise
     with pytest.raises(AcmeProblem, match="alreadyRevoked"):
         await client.ask(url, {"certificate": b64(first)})
     second = der(await client.certificate("b.example.com"))

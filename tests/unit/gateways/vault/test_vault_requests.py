@@ -147,6 +147,7 @@ def test_ocsp_request_is_read_from_body_or_path() -> None:
     for path in ("/v1/pki/ocsp/MAT%2F%2F%2F%2F%2F", "/v1/pki/ocsp/MAT/////"):
         found = asked("GET", path)
         assert (found.operation, found.path) == (Operation.READ, "pki/ocsp/MAT_____")
+    assert asked("GET", "/v1/pki/unified-ocsp/MAT/////").path == "pki/unified-ocsp/MAT_____"
     other = asked("GET", "/v1/secret/ocsp/MAIN//x/")
     assert (other.operation, other.path) == (Operation.READ, "secret/ocsp/MAIN//x"), "a GET never becomes a write"
     plain = asked("GET", "/v1/pki/ocsp/MEMw/QT")

@@ -48,7 +48,6 @@ NOT_COMPARED = {
     "auth/kerberos/config": "alias_metadata token_bound_cidrs token_explicit_max_ttl token_max_ttl"
     " token_no_default_policy token_num_uses token_period token_policies token_ttl token_type",
     "auth/radius/config": "require_message_authenticator",
-    "pki/config/crl": "max_staleness",
     "database/config/*": "plugin_version",
 }
 
