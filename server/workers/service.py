@@ -25,7 +25,7 @@ from holdfast.core.quotas.token_buckets import Exhausted, Limit
 from holdfast.core.request import Request, Response
 from holdfast.gateways.asgi import App
 from holdfast.gateways.common.shedding import RETRY_AFTER_MS, WAITING_MAX, Lane
-from holdfast.proto.errors import Overloaded, Unavailable
+from holdfast.proto.errors import NoLeader, Overloaded, Unavailable
 from holdfast.server.members.forwarding import decode_request, pack_outcome
 from holdfast.server.workers.link import Link
 from holdfast.server.workers.messages import NodeHints
@@ -174,7 +174,10 @@ class WorkerService:
         self._parts.core.check_serving()
 
     def _read_barrier(self, timeout_s: float) -> Coroutine[Any, Any, None] | None:
-        self._synchronize()
+        try:
+            self._synchronize()
+        except NoLeader:  # the worker takes this error for a timeout, and would ask again immediately
+            return self._wait_until_current(timeout_s)
         return None if self._parts.consensus.current() else self._wait_until_current(timeout_s)
 
     async def _wait_until_current(self, timeout_s: float) -> None:

@@ -4,14 +4,29 @@ import asyncio
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
+from unittest import mock
 
 import pytest
+from support.replication_sim.run import set_up
+from support.replication_sim.runner import simulate
+from support.replication_sim.world import World
 from support.simulated_worker import SimulatedWorker
-from support.stall_simulation import EXTENTS, FAULTS, GRACE_S, Fault, StallWorld, inject, run_scenario, stall_disks
+from support.stall_simulation import (
+    EXTENTS,
+    FAULTS,
+    GRACE_S,
+    Fault,
+    StallWorld,
+    inject,
+    run_scenario,
+    stall_disks,
+    stalled_disks,
+)
 
 from holdfast.core.audit.reads import BatchAudit
 from holdfast.core.request import Consistency, Operation, Request
 from holdfast.proto.errors import NoLeader
+from holdfast.server.config import SealSettings
 
 
 def check(scenario: Callable[[StallWorld], Awaitable[None]], size: int = 3) -> None:
@@ -21,7 +36,7 @@ def check(scenario: Callable[[StallWorld], Awaitable[None]], size: int = 3) -> N
 
 @asynccontextmanager
 async def without_leader(world: StallWorld, seconds: float = GRACE_S + 5) -> AsyncIterator[None]:
-    with world.stalled_disks(world.clusters):
+    with stalled_disks(world.clusters):
         await world.write_for(seconds)
         assert not any(node.running_node()._raft.leads() for node in world.clusters)
         yield
@@ -64,6 +79,41 @@ def test_stale_reads_stop_after_grace_period_without_leader() -> None:
         assert all([await core.handle(request) for core in cores])
 
     check(scenario)
+
+
+def test_worker_without_leader_does_not_flood_main_process_with_read_barriers() -> None:
+    async def scenario(world: StallWorld) -> None:
+        worker = await SimulatedWorker.start(world.clusters[0], random.Random(0))
+        world.clusters[0].before_crash = worker.kill
+        async with without_leader(world):
+            with mock.patch.object(worker._link, "call", wraps=worker._link.call) as call, pytest.raises(NoLeader):
+                await worker.request("read", world.acknowledged[0], token=world.token)
+            assert [each.args[0] for each in call.call_args_list].count("read_barrier") == 1
+
+    check(scenario, size=1)
+
+
+def test_stalled_secondaries_stay_unsealed_and_serve_nothing_although_they_reach_their_primary() -> None:
+    async def scenario(world: World) -> None:
+        secondaries = (world.paris, world.rome)
+        for cluster in secondaries:
+            cluster.settings["seal"] = SealSettings()
+        await set_up(world)
+        with stalled_disks(secondaries):
+            await world.admin(world.london, "update", "secret/data/a", {"data": {"value": "new"}})
+            assert await world.admin(world.rome, "read", "secret/data/a", consistency=Consistency.STALE)
+            await asyncio.sleep(3 * GRACE_S)
+            assert not any(cluster.running_node()._raft.leads() for cluster in secondaries)
+            with pytest.raises(NoLeader):
+                await world.admin(world.rome, "read", "secret/data/a", consistency=Consistency.STALE)
+            with pytest.raises(NoLeader):
+                await world.admin(world.rome, "update", "secret/data/a", {"data": {"value": "forwarded"}})
+        await asyncio.sleep(GRACE_S)
+        assert all(cluster.unsealed for cluster in secondaries)
+        assert await world.read(world.rome, "secret/a") == "new"
+
+    result = simulate(0, World, scenario, "simulate-replication")
+    assert not result.violation, result.report()
 
 
 def test_stale_read_whose_audit_outlasts_grace_period_is_withheld(monkeypatch: pytest.MonkeyPatch) -> None:

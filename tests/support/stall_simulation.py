@@ -96,25 +96,6 @@ class StallWorld(BaseWorld):
         return node.running_node()._service.summarize().reason_code
 
     @contextmanager
-    def stalled_disks(self, nodes: Sequence[Cluster]) -> Iterator[None]:
-        """Hold back the nodes' disk jobs until the end of the block."""
-        held: list[Callable[[], None]] = []
-
-        def hold(run: Callable[[Job, OnJobDone], None], node: Cluster, job: Job, on_done: OnJobDone) -> None:
-            held.append(partial(node.running_node().endpoint._context.run, run, job, on_done))
-
-        workers = {node: node.running_node()._raft._worker for node in nodes}
-        for node, worker in workers.items():
-            worker.run = partial(hold, worker.run, node)
-        try:
-            yield
-        finally:
-            for worker in workers.values():
-                del worker.run
-            for run in held:
-                run()
-
-    @contextmanager
     def pausable(self) -> Iterator[None]:
         """Let `pause` hold back every callback of a node's process: its timers, messages and tasks."""
         run = asyncio.Handle._run
@@ -136,8 +117,28 @@ class StallWorld(BaseWorld):
             asyncio.get_running_loop()._ready.extend(self._waiting.pop(node.name))
 
 
+@contextmanager
+def stalled_disks(nodes: Sequence[Cluster]) -> Iterator[None]:
+    """Hold back the nodes' disk jobs until the end of the block."""
+    held: list[Callable[[], None]] = []
+
+    def hold(run: Callable[[Job, OnJobDone], None], node: Cluster, job: Job, on_done: OnJobDone) -> None:
+        held.append(partial(node.running_node().endpoint._context.run, run, job, on_done))
+
+    workers = {node: node.running_node()._raft._worker for node in nodes}
+    for node, worker in workers.items():
+        worker.run = partial(hold, worker.run, node)
+    try:
+        yield
+    finally:
+        for worker in workers.values():
+            del worker.run
+        for run in held:
+            run()
+
+
 async def stall_disks(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
-    with world.stalled_disks(victims):
+    with stalled_disks(victims):
         await world.write_for(seconds)
 
 
