@@ -7,6 +7,9 @@ the same state as a twin that had the new value from the start. The simulation g
 
 import asyncio
 import copy
+import dataclasses
+import random
+import traceback
 from collections.abc import Sequence
 from functools import reduce
 from pathlib import Path
@@ -24,6 +27,8 @@ from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.process import identity
 from holdfast.server.settings.initial import REMEDIES
 from holdfast.server.settings.scopes import CLUSTER_SETTINGS, NODE_SETTINGS
+from holdfast.server.snapshots import target_thread
+from holdfast.server.snapshots.schedule import SnapshotSchedule
 
 SETTINGS = sorted({*NODE_SETTINGS, *CLUSTER_SETTINGS} - {"data_dir"})
 """A node with another `data_dir` is not initialized."""
@@ -84,6 +89,18 @@ class Outcome(NamedTuple):
     state: object
 
 
+class RandomByCaller:
+    """A random stream for each call stack. With a shared one, the order of jobs that are due together would matter."""
+
+    def __init__(self) -> None:
+        self._streams: dict[str, random.Random] = {}
+
+    def __call__(self, count: int) -> bytes:
+        callers = traceback.extract_stack(limit=5)  # the outer frames depend on settings such as `workers`
+        stack = " ".join(f"{Path(caller.filename).name}:{caller.name}" for caller in callers)
+        return self._streams.setdefault(stack, random.Random(stack)).randbytes(count)
+
+
 def vary(value: Any) -> Any:
     if isinstance(value, bool):
         return not value
@@ -116,6 +133,7 @@ def restart_with(keys: Sequence[str], *, from_the_start: bool = False) -> Outcom
     """Initialize a node, and restart it with these settings changed."""
     starts = iter([keys if from_the_start else (), keys])
     create_node = cluster.SimulatedNode
+    random_bytes = RandomByCaller()
     outcomes = []
 
     def create_changed(owner: cluster.Cluster, config: NodeConfig, runtime: Any) -> cluster.SimulatedNode:
@@ -126,7 +144,7 @@ def restart_with(keys: Sequence[str], *, from_the_start: bool = False) -> Outcom
             cluster_name=config.cluster_name,
             throwaway=config.chaos.throwaway,
         )
-        return create_node(owner, config, runtime)
+        return create_node(owner, config, dataclasses.replace(runtime, random_bytes=random_bytes))
 
     async def scenario(site: Site) -> None:
         with mock.patch.object(site.cluster._rng, "randint", max):  # the disk keeps every write
@@ -146,6 +164,8 @@ def restart_with(keys: Sequence[str], *, from_the_start: bool = False) -> Outcom
         mock.patch.object(cluster, "SimulatedNode", create_changed),
         mock.patch.object(cluster, "_UNUSED_JOBS", {*cluster._UNUSED_JOBS} - {"API address"}),
         mock.patch.object(cluster.Supervisor, "start"),
+        mock.patch.object(SnapshotSchedule, "start"),  # virtual time does not wait for threads
+        mock.patch.object(target_thread, "start_call", asyncio.to_thread),
     ):
         run_sites(scenario, 1)
     return outcomes[0]
@@ -175,17 +195,7 @@ def test_changed_setting_takes_effect_is_rejected_or_is_reported(key: str) -> No
 
 
 def test_other_settings_take_effect_together() -> None:
-    """It omits the settings whose background work can reorder the twins' random draws."""
-    omitted = (
-        *REJECTED,
-        *REPORTED,
-        "snapshots.",
-        "hsm.",
-        "plugin_directory",
-        "cluster.retry_join",
-        "seal.provider_keys",
-    )
-    assert takes_effect(*(key for key in SETTINGS if not key.startswith(omitted)))
+    assert takes_effect(*(key for key in SETTINGS if key not in (*REJECTED, *REPORTED)))
 
 
 @pytest.mark.parametrize("key", ["cluster_name", "vault_mode"])
