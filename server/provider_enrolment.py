@@ -20,7 +20,7 @@ from holdfast.cluster.seal.initialize import Initialization
 from holdfast.cluster.seal.providers import baselines
 from holdfast.cluster.seal.providers.baselines import UNDECLARED, UNKNOWN
 from holdfast.cluster.seal.providers.contract import ProviderError
-from holdfast.cluster.seal.providers.declarations import BACKUPS_WARNING, compute_digest
+from holdfast.cluster.seal.providers.declarations import BACKUPS_WARNING, compute_digest, find_misplaced
 from holdfast.cluster.seal.providers.manager import ProviderManager
 from holdfast.cluster.seal.providers.records import ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderView, ProviderWraps, Spec
@@ -120,6 +120,8 @@ class ProviderEnrolment:
                 " restart every member with the same key in its file"
             )
         spec = self._specs.get(name) or _spec_of(view.require(name))
+        if name not in find_misplaced(self._specs, view.providers):
+            spec = _with_stored_priority(spec, view)
         baseline = digest if all(reports.values()) else UNKNOWN
         return await self._enrol(view, spec, baseline, why="command", timeout_s=timeout_s)
 
@@ -155,7 +157,7 @@ class ProviderEnrolment:
         if declaration is None:
             await self._wraps.set_baseline(view, name, None if record is None else digest, timeout_s=_TIMEOUT_S)
         elif baseline != UNKNOWN and (record is None or declaration.compare(record.type, record.parameters)):
-            await self._enrol(view, self._specs[name], digest, why="file")
+            await self._enrol(view, _with_stored_priority(self._specs[name], view), digest, why="file")
         else:
             await self._wraps.set_baseline(view, name, digest, timeout_s=_TIMEOUT_S)
 
@@ -219,6 +221,11 @@ class ProviderEnrolment:
 
     async def _serve_report(self, _caller: str, _payload: bytes) -> bytes:
         return msgspec.msgpack.encode(self._report())
+
+
+def _with_stored_priority(spec: Spec, view: ProviderView) -> Spec:
+    record = view.providers.find(spec.name)
+    return spec if record is None else msgspec.structs.replace(spec, priority=record.priority)
 
 
 def _spec_of(record: ProviderRecord) -> Spec:

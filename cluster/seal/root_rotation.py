@@ -15,7 +15,8 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState, decode
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_sender import UnsealResult
-from holdfast.cluster.seal.providers.wraps import Renewal
+from holdfast.cluster.seal.providers import records
+from holdfast.cluster.seal.providers.wraps import Renewal, require_renewable
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import FailedPrecondition
@@ -54,6 +55,8 @@ class RootRotation:
     async def check(self) -> None:
         """Raise FailedPrecondition if the root key cannot be rotated now."""
         await self._recipients()
+        if (providers := await self._consensus.get(records.PROVIDERS_KEY)) is not None:
+            require_renewable(records.decode(providers.value))
 
     async def prepare(self, new_root_key: bytes) -> Batch:
         """Return the batch that rotates the root key, to be committed with the seal configuration for `new_root_key`.

@@ -65,8 +65,10 @@ def declare(kind: str, parameters: Mapping[str, str] | None) -> SealSettings:
     return msgspec.convert(section, SealSettings)
 
 
-def run_declared(scenario: Callable[..., Awaitable[None]], seal: SealSettings, count: int = 1) -> None:
-    """Call `scenario` with the key services and the members of a cluster that was initialized with this seal."""
+def run_declared(
+    scenario: Callable[..., Awaitable[None]], seal: SealSettings, count: int = 1, *, members: bool = True
+) -> None:
+    """Call `scenario` with the key services and the nodes, initialized with this seal. members: of one cluster."""
     services = KeyServices()
     create_node = cluster.SimulatedNode
 
@@ -78,4 +80,4 @@ def run_declared(scenario: Callable[..., Awaitable[None]], seal: SealSettings, c
         mock.patch.object(ProviderProcesses, "run", services.run),
         mock.patch.object(cluster, "SimulatedNode", create_with_seal),
     ):
-        run_sites(lambda *sites: scenario(services, *sites), count, create=create_members)
+        run_sites(lambda *sites: scenario(services, *sites), count, **({"create": create_members} if members else {}))

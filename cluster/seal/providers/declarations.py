@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.credentials import Credentials
-from holdfast.cluster.seal.providers.records import ProviderRecord
+from holdfast.cluster.seal.providers.records import ProviderList, ProviderRecord
 from holdfast.common.seal_declaration import SealDeclaration
 from holdfast.proto.errors import InvalidArgument
 
@@ -86,6 +86,21 @@ def find_difference(declaration: SealDeclaration | None, record: ProviderRecord)
         )
         return Difference(settings=("previous wrap",), message=message)
     return None
+
+
+def find_misplaced(declared: Iterable[str], providers: ProviderList) -> set[str]:
+    """Return the providers whose priority is not their position in the file, unless they are tried in its order."""
+    positions = {name: position for position, name in enumerate(declared, 1)}
+    stored = [record for record in providers.providers if record.name in positions]
+    if stored == sorted(stored, key=lambda record: positions[record.name]):
+        return set()
+    return {record.name for record in stored if record.priority != positions[record.name]}
+
+
+def describe_misplaced(name: str) -> Difference:
+    """Return the difference of a provider that `find_misplaced` returned."""
+    message = f"the providers are not tried in the file's order. Run `{_COMMAND} apply {name}`, or reorder the file."
+    return Difference(settings=("priority",), message=message)
 
 
 def describe_missing(name: str, declaration: SealDeclaration) -> Difference:

@@ -21,9 +21,11 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.declarations import (
     Difference,
+    describe_misplaced,
     describe_missing,
     describe_outdated,
     find_difference,
+    find_misplaced,
 )
 from holdfast.cluster.seal.providers.health import HealthTable, ProviderStatus
 from holdfast.cluster.seal.providers.records import PROVIDERS_KEY, ProviderList, ProviderRecord
@@ -171,11 +173,14 @@ class ProviderManager:
         return providers
 
     def _find_differences(self, providers: ProviderList) -> Iterator[tuple[str, Difference]]:
+        misplaced = find_misplaced(self._wraps.declarations, providers)
         for record in providers.providers:
             if difference := find_difference(self._wraps.declarations.get(record.name), record):
                 yield record.name, difference
             elif self._outdated.get(record.name) == record.wrap:
                 yield record.name, describe_outdated(record.name)
+            elif record.name in misplaced:
+                yield record.name, describe_misplaced(record.name)
         for name, declaration in self._wraps.declarations.items():
             if self._seal.initialized and providers.find(name) is None:
                 yield name, describe_missing(name, declaration)

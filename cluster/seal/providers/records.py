@@ -54,9 +54,9 @@ class ProviderRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
         return [self, *(msgspec.structs.replace(self, **msgspec.structs.asdict(old)) for old in self.previous)]
 
     def succeeded_by(self, new: ProviderRecord) -> ProviderRecord:
-        """Return `new` with this record's priority, its wrap, and the last wrap that every member has verified."""
+        """Return `new` with this record's wrap, and the last wrap that every member has verified."""
         own = PreviousWrap(type=self.type, parameters=self.parameters, wrap=self.wrap)
-        return msgspec.structs.replace(new, priority=self.priority, previous=(own, *self.previous[-1:]))
+        return msgspec.structs.replace(new, previous=(own, *self.previous[-1:]))
 
     def binding(self, cluster_id: str) -> Binding:
         """Return the cluster id and the provider's type and name, which the encrypted root key is bound to."""

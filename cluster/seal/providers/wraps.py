@@ -274,13 +274,9 @@ class ProviderWraps:
         checks = (Precondition(PROVIDERS_KEY, revision),)
         if not providers.providers:
             return Renewal((), checks)
+        require_renewable(providers)
         renewed = []
         for record in providers.providers:
-            if record.previous:
-                raise FailedPrecondition(
-                    f"nothing was changed, because not every member has verified the new key of provider {record.name}:"
-                    f" wait for that, or run `holdfast operator seal-provider finish {record.name}`"
-                )
             binding = record.binding(self._cluster_id)
             try:
                 wrapping_key, sealed_key = await self._sealed_key(record.parameters, binding)
@@ -373,6 +369,16 @@ class ProviderWraps:
 
     def __reduce__(self) -> Never:
         raise TypeError("an object that holds keys is never copied or serialised")
+
+
+def require_renewable(providers: ProviderList) -> None:
+    """Raise FailedPrecondition if a provider has a previous wrap, which cannot be renewed for a new root key."""
+    for record in providers.providers:
+        if record.previous:
+            raise FailedPrecondition(
+                f"nothing was changed, because not every member has verified the new key of provider {record.name}:"
+                f" wait for that, or run `holdfast operator seal-provider finish {record.name}`"
+            )
 
 
 def _put(providers: ProviderList) -> Put:

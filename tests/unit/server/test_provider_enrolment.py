@@ -1,16 +1,20 @@
 """A declared seal follows its file, on whole nodes in virtual time. The judge is a restart without the old key."""
 
 import asyncio
+from collections.abc import AsyncIterator
 
+import msgspec
 import pytest
 from support.key_services import KeyServices, declare, run_declared
-from support.simulated_sites import Site
+from support.simulated_sites import DR, PERFORMANCE, Site
 
 from holdfast.cluster.seal.providers.baselines import BASELINES_KEY
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.cluster.seal.providers.contract import Parameter
 from holdfast.cluster.seal.providers.records import PROVIDERS_KEY
+from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.config import SealSettings
 from holdfast.server.provider_enrolment import REST_S, VERSION_INTERVAL_S_MIN
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
@@ -139,6 +143,9 @@ def test_operator_moves_without_a_member_that_is_down() -> None:
         assert [old.parameters["key_id"] for old in (await wraps.read()).require("kms").previous] == ["new", "old"]
         with pytest.raises(FailedPrecondition, match="seal-provider finish"):
             await wraps.renewed(bytes(32))
+        with pytest.raises(FailedPrecondition, match="seal-provider finish"):
+            await first.write("sys/rekey/init", secret_shares=1, secret_threshold=1, rotate_root_key=True)
+        await first.write("sys/rotate")
 
         services.disabled = {"new"}
         with pytest.raises(FailedPrecondition, match="the old wrap stays"):
@@ -217,5 +224,65 @@ def test_service_that_reports_no_versions_causes_no_new_wrap() -> None:
         await services.restart(site)
         assert await settle(site) == []
         assert await site.cluster.running_node()._consensus.get(PROVIDERS_KEY) == before
+
+    run_declared(scenario, OLD)
+
+
+def test_changed_order_is_reported_until_it_is_applied() -> None:
+    def in_order(*names: str) -> SealSettings:
+        providers = dict.fromkeys(names, OLD.providers["kms"])
+        return msgspec.structs.replace(
+            OLD, providers=providers, provider_keys={name: {"key_id": name} for name in names}
+        )
+
+    async def scenario(services: KeyServices, site: Site) -> None:
+        await services.restart(site, seal=in_order("b", "c"))
+        assert await settle(site) == []
+        await services.restart(site, seal=in_order("c", "b", "a"))
+        assert await settle(site) == ["a (priority)", "c (priority)"]
+        for name in ("a", "c"):
+            await site.write(f"sys/seal-provider/{name}/apply")
+        assert await settle(site) == []
+        listing = await site.cluster.request("read", "sys/seal-provider", token=site.token)
+        assert [provider["name"] for provider in listing.data["providers"]] == ["c", "b", "a"]
+
+    run_declared(scenario, in_order("a", "b", "c"))
+
+
+@pytest.mark.parametrize("base", [DR, PERFORMANCE])
+def test_secondary_follows_its_own_file(base: str) -> None:
+    async def scenario(services: KeyServices, primary: Site, secondary: Site) -> None:
+        await secondary.follow(primary, base)
+        await services.restart(secondary, seal=NEW)
+        if base == DR:
+            await secondary.write(f"{PROVIDER}/apply")
+            await secondary.write(f"{PROVIDER}/finish")
+        assert await settle(secondary) == []
+        assert await unseals_without(services, secondary, f"old@{secondary.cluster}")
+        assert await unseals_without(services, primary, f"new@{primary.cluster}")
+
+    run_declared(scenario, OLD, 2, members=False)
+
+
+@pytest.mark.parametrize("moved", ["key", "version"])
+def test_restore_of_an_earlier_backup_does_not_need_the_old_key(moved: str) -> None:
+    async def scenario(services: KeyServices, site: Site) -> None:
+        request = Request(operation=Operation.READ, path="", token=site.token)
+
+        async def save() -> list[bytes]:
+            return [part.data async for part in site.cluster.running_node().snapshots.save(request)]
+
+        async def upload() -> AsyncIterator[bytes]:
+            for part in parts:
+                yield part
+
+        parts = await site.cluster.run(save())
+        services.versions.append(2)
+        await services.restart(site, seal=NEW if moved == "key" else OLD)
+        assert await settle(site) == []
+        services.versions.remove(1)
+        await site.cluster.run(site.cluster.running_node().snapshots.restore(request, upload(), force=False))
+        assert await unseals_without(services, site)
+        assert await settle(site) == []
 
     run_declared(scenario, OLD)
