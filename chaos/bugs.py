@@ -392,6 +392,15 @@ if self._served > 200:
             ),
         ),
     ),
+    "trust-one-clock": KnownBug(
+        "the leader purges by its own wall clock, whatever the others show",
+        ("nothing-destroyed",),
+        "deleted objects under purge protection, and a leader whose clock is far ahead",
+        (
+            Patch("server/clock_agreement.py", "if own_s not in confirmed:", "if False:"),
+            Patch("server/purge_hold.py", "self._hold = Hold(cause, HOLD_S)", "self._hold = None"),
+        ),
+    ),
     "ignore-slow-disk": KnownBug(
         "a leader with a slow disk stays the leader",
         ("avoids-slow-disk",),

@@ -16,11 +16,12 @@ from holdfast.chaos.checkers.leases import LeasesKeepTime
 from holdfast.chaos.checkers.replication import CopiedIsKept, DecryptsAfterRotations
 from holdfast.chaos.checkers.seal_on_quorum_loss import SealsInTime
 from holdfast.chaos.checkers.signals import ToleranceHolds
-from holdfast.chaos.checkers.simple import RevokedStaysRevoked
+from holdfast.chaos.checkers.simple import NothingDestroyed, RevokedStaysRevoked
 from holdfast.chaos.checkers.stability import NoElection, NoSeal
 from holdfast.chaos.checkers.standard import safe
 from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.load_balancer import DETECTION_S, LoadBalancer
+from holdfast.chaos.nemesis.clocks import prepare_clocks, wrong_clock
 from holdfast.chaos.nemesis.disks import full_disk, prepare_disks, size_limited_disks, slow_sync
 from holdfast.chaos.nemesis.flood import enable_logins, flood
 from holdfast.chaos.nemesis.network import isolate
@@ -36,6 +37,7 @@ from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.leases import PLUGIN, Leases
 from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.workload.replicated_writes import ReplicatedWrites
+from holdfast.chaos.workload.retention import Retention
 from holdfast.chaos.workload.tokens import Tokens
 
 SELF_CHECK, CONTROL = "self-check-", "control-"
@@ -120,6 +122,13 @@ _SHOWN_BY: dict[str, dict[str, Any]] = {
         "timeline": [at(1, _FULL, until=8)],
         "duration_s": 9,
         "invariants": safe(RejectsWrites(_FULL.name, "NoSpace", after_s=4)),
+    },
+    "trust-one-clock": {
+        "workload": [Registers(clients=1, rate=5), Retention()],
+        "setup": [prepare_clocks],
+        "timeline": [at(1, wrong_clock("leader", 10 * 86_400), until=19)],
+        "duration_s": 22,
+        "invariants": safe(NothingDestroyed()),
     },
     "ignore-slow-disk": {
         "setup": [prepare_disks],
