@@ -38,6 +38,7 @@ export function IssuedFiles({
   const valuesOf = (field: string) => (fields?.has(field) ? [data?.[field] || []].flat().map(String) : []);
   const has = (field: string) => valuesOf(field).length > 0;
   if (!["signed_key", "certificate", "csr"].some(has)) return null;
+  const isBundle = (field: string) => field !== "private_key" && valuesOf(field).join().includes("PRIVATE KEY-----");
   const kinds = (has("signed_key") ? SSH_FILES : PKI_FILES).filter(([field]) => has(field));
   return (
     <div class="row">
@@ -48,6 +49,7 @@ export function IssuedFiles({
           onClick={() => download(name + suffix, new Blob(valuesOf(field).map(contentOf)))}
         >
           Download {label}
+          {isBundle(field) && " with private key"}
         </Button>
       ))}
     </div>
