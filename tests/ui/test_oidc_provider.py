@@ -191,6 +191,18 @@ def test_session_is_not_used_for_the_hint_of_another_user(ui: Ui, tenant: Tenant
     assert silent_error(ui, wiki, id_token_hint=bob) == "login_required"
 
 
+@pytest.mark.exhaustive
+def test_logout_from_the_ui_ends_the_kept_session(ui: Ui, tenant: Tenant) -> None:
+    tenant.write(PROVIDER, keep_session=True)
+    token = start_session(ui, tenant.register("wiki"))
+    ui.page.goto(f"{tenant.url}/ui/?with=token")
+    ui.fill("Token", ui.running.token)
+    ui.click("Log in")
+    ui.click("Account: root")
+    ui.click("Log out")
+    eventually(lambda: not tenant.is_valid(token), "the provider's token is revoked")
+
+
 def test_logout_reports_a_failed_revocation(ui: Ui, tenant: Tenant) -> None:
     tenant.write(PROVIDER, keep_session=True)
     wiki = tenant.register("wiki")
