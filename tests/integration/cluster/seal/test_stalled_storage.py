@@ -1,5 +1,8 @@
 """Real nodes, of which one has a worker and one runs 0.6.0, through a stall of all their disks."""
 
+import ssl
+import urllib.error
+import urllib.request
 from contextlib import suppress
 from pathlib import Path
 
@@ -15,6 +18,7 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
 
 STALL_MS = 600_000
+HTTP_PATHS = ("secret/data/kept", "sys/health?standbyok=true")
 
 
 def rejects_stale_reads(running: Running, node: LocalNode) -> bool:
@@ -25,6 +29,18 @@ def rejects_stale_reads(running: Running, node: LocalNode) -> bool:
         except errors.NoLeader:
             return True
     return False
+
+
+def get_stale_http_status(running: Running, node: LocalNode, path: str) -> int:
+    headers = {"X-Vault-Token": running.token, "X-Holdfast-Consistency": "stale"}
+    request = urllib.request.Request(f"https://{node.api_address}/v1/{path}", headers=headers)
+    trusted = ssl.create_default_context(cafile=str(running.cluster.ca_file))
+    try:
+        response = urllib.request.urlopen(request, context=trusted, timeout=60)
+    except urllib.error.HTTPError as error:
+        response = error
+    with response:
+        return response.status
 
 
 @pytest.mark.slow
@@ -57,10 +73,13 @@ def test_upgraded_majority_stays_unsealed_and_then_unseals_the_earlier_release(t
             eventually(lambda: running.seal_status(released).sealed, "0.6.0 seals itself", every_s=1)
             for node in upgraded:
                 eventually(lambda node=node: rejects_stale_reads(running, node), f"{node.node_id} stops stale reads")
+            assert [get_stale_http_status(running, upgraded[0], path) for path in HTTP_PATHS] == [503, 503]
             assert running.seal_status(released).sealed
         finally:
             for disk in disks:
                 disk.set(sync_delay_ms=0)
         await_serving(running, running.cluster.nodes)
+        for path in HTTP_PATHS:
+            eventually(lambda path=path: get_stale_http_status(running, upgraded[0], path) == 200, f"{path} is served")
         assert not any(running.seal_status(node).last_seal_reason for node in upgraded)
         assert "malformed" not in released.log_file.read_text().lower()
