@@ -7,13 +7,14 @@ import re
 import yaml
 
 _TAG = "tag:yaml.org,2002:"
-_INTEGER = re.compile(r"0|-?[1-9][0-9]*")
+_INTEGER = re.compile(r"0|-?[1-9][0-9]*|-?[1-9][0-9]{0,2}(_[0-9]{3})+")
+"""Thousands separators mark a quantity, such as a TTL of 86_400, which a request would reject as text."""
 _FRACTION = re.compile(r"-?(0|[1-9][0-9]*)\.[0-9]+")
 _WITH_EXPONENT = re.compile(r"-?[0-9]\.[0-9]+e[-+][0-9]+")
 
 
 def keep_text(node: yaml.Node, path: tuple[str, ...] = ("initialize", "requests")) -> yaml.Node:
-    """Return a copy in which each number or date below `path` is text, unless it is printed as it was written."""
+    """Return a copy in which each number or date below `path` is text, unless it keeps its digits when printed."""
     if isinstance(node, yaml.SequenceNode):
         elements = [keep_text(element, path) for element in node.value]
         return yaml.SequenceNode(node.tag, elements, node.start_mark, node.end_mark)

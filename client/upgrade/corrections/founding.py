@@ -22,7 +22,7 @@ CORRECTIONS = (
     ),
     Correction(
         area="numbers in declared requests",
-        change="In `initialize.requests`, an unquoted value such as `0123`, `1.10` or `1_000` is text, and no longer"
+        change="In `initialize.requests`, an unquoted value such as `0123`, `1.10` or `12:30` is text, and no longer"
         " becomes another number",
         action="Write numbers in plain decimal form, and check what such requests have stored",
         reason="safety",

@@ -139,8 +139,10 @@ def test_static_seal_is_converted_as_the_error_advises(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("written", "value"),
     [
-        *((text, text) for text in ("012345670123", "1.10", "0x1f", "12:30", "1_000", "+49", "2030-01-01", "=", "<<")),
+        *((text, text) for text in ("012345670123", "1.10", "0x1f", "12:30", "20_30", "+49", "2030-01-01", "=", "<<")),
         *((text, json.loads(text)) for text in ("0", "-15", "1.5", "2.0", "1.5e+20", "true", "null")),
+        ("86_400", 86400),
+        ("-1_000_000", -1000000),
     ],
 )
 def test_request_keeps_values_as_written(tmp_path: Path, written: str, value: object) -> None:
