@@ -19,7 +19,7 @@ from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.audit_device import chain_mac
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import Conflict, FailedPrecondition, NotFound
+from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.sys import sys_mount
 from holdfast.storage.barrier import Barrier
@@ -101,6 +101,11 @@ class RecoveryPaths:
             uuid=str(UUID(bytes=self._runtime.random_bytes(16), version=4)),
             created=rfc3339(self._runtime.now()),
         )
+        if device.discards:
+            raise InvalidArgument(
+                "file_path=discard records nothing, and an operation token cannot turn auditing off: name a file",
+                field="options",
+            )
         check_feature_level(device, await txn.feature_level())
         unresponsive = await self._devices.test(path, device, chain_mac(chain_key(await txn.get(KEY_PATH))))
         txn.put(table.TABLE_PATH, table.encode(enabled | {path: device}))

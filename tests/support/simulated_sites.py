@@ -14,6 +14,7 @@ from support.replication_sim.environment import SimulationLoop, Trace, simulated
 from support.replication_sim.topology import activate_over
 from support.replication_sim.world import World
 
+from holdfast.audit_devices.file import FileDevice
 from holdfast.client.cli.operator.keys import decode_token
 from holdfast.server import audit_settings
 from holdfast.server.replication import activation, recovery_log
@@ -153,6 +154,6 @@ def run_sites(test: Callable[..., Awaitable[None]], count: int = 2, *, create: C
             world = World(1, folder, trace)
             with (
                 mock.patch.object(activation, "activate", activate_over(world)),
-                mock.patch.object(audit_settings, "DEVICE_TYPES", device_types),
+                mock.patch.object(audit_settings, "DEVICE_TYPES", [*device_types, FileDevice]),
             ):
                 runner.run(main(world))

@@ -16,6 +16,7 @@ from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
     HoldfastError,
+    InvalidArgument,
     NotFound,
     PermissionDenied,
     Unauthenticated,
@@ -102,6 +103,17 @@ def test_a_fenced_primary_without_audit_is_recovered_and_no_step_goes_unrecorded
         assert london.recovery_log.stat().st_mode & 0o077 == 0
 
     run_sites(test)
+
+
+def test_an_audit_device_is_not_replaced_with_one_that_discards() -> None:
+    async def test(london: Site) -> None:
+        receiver = await london.enable_audit("first")
+        with pytest.raises(InvalidArgument, match="records nothing"):
+            await london.recover("sys/recovery/audit/first", type="file", options={"file_path": "discard"})
+        await london.put("1")
+        assert "secret/data/x" in str(receiver.entries)
+
+    run_sites(test, count=1)
 
 
 def test_an_audit_device_is_replaced_although_the_table_is_written_meanwhile() -> None:
