@@ -133,6 +133,16 @@ def test_ignored_values_warn_or_fail_when_strict() -> None:
         render(values | {"strict": True})
 
 
+def test_strict_rejects_self_initialization_without_auto_unseal() -> None:
+    strict = OWN_CERTIFICATE | {"strict": True}
+    section = {"initialize": {"pgp_keys": ["a"], "requests": [{"name": "a", "path": "a"}]}}
+    for values in (section, {"config": section}):
+        with pytest.raises(HelmError, match="without autoUnseal"):
+            render(strict | values)
+    seal = {"on_quorum_return": "auto", "provider_keys": {"file": {}}}
+    assert render(strict | section | {"config": {"seal": seal}})
+
+
 def leaves(keys: dict[str, Any]) -> Iterator[tuple[str, ...]]:
     for key, children in keys.items():
         yield from ((key, *path) for path in (leaves(children) if children else [()]))

@@ -31,6 +31,11 @@ service.externalTrafficPolicy has no effect while service.type is ClusterIP.
 autoUnseal has no effect without autoUnseal.type.
 {{- end -}}
 {{- end -}}
+{{- $config := include "holdfast.mergedConfig" . | fromYaml -}}
+{{- $seal := $config.seal | default dict -}}
+{{- if and $config.initialize (not (and $seal.provider_keys (eq (toString $seal.on_quorum_return) "auto"))) }}
+initialize has no effect without autoUnseal: the pods of a new cluster would wait.
+{{- end -}}
 {{- with .Values.tls -}}
 {{- if and .existingSecret (or .issuerRef .extraDnsNames) }}
 tls.issuerRef and tls.extraDnsNames have no effect with tls.existingSecret.
