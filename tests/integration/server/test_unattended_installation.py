@@ -63,6 +63,23 @@ def fetch_key(holder: pysequoia.Tsk, *options: str) -> str:
     return pysequoia.decrypt(decryptor=holder.decryptor(), bytes=message).bytes.decode()
 
 
+def replace_all_keys(cluster: LocalCluster, unseal_keys: list[str]) -> None:
+    """Move to the provider's new key and rotate the root key. The node then unseals itself, and serves the new key."""
+    holder = HOLDERS[1]
+    with cluster.client(token=log_in(cluster), timeout_s=60) as client:
+        for step in ("apply", "finish"):  # either can conflict with the leader's own work
+            eventually(lambda step=step: [client.logical.write(f"sys/seal-provider/file/{step}", {})], step)
+        pgp_keys = [str(holder.extract_certificate())]
+        nonce = client.keys.rekey_init(shares=1, threshold=1, pgp_keys=pgp_keys, rotate_root_key=True).nonce
+        *_, made = (client.logical.write("sys/rekey/update", {"nonce": nonce, "key": key}).data for key in unseal_keys)
+        new_key = pysequoia.decrypt(decryptor=holder.decryptor(), bytes=made["keys"][0].encode()).bytes.decode()
+        client.logical.write("sys/rekey/verify", {"nonce": made["verification_nonce"], "key": new_key})
+    cluster.nodes[0].kill()
+    cluster.start()
+    log_in(cluster)
+    assert fetch_key(holder, f"-address=https://{cluster.addresses[0]}", f"-ca-cert={cluster.ca_file}") == new_key
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(("count", "loses_seal_key"), [(1, True), pytest.param(3, False, marks=pytest.mark.exhaustive)])
 def test_restore_after_all_volumes_are_lost(tmp_path: Path, count: int, *, loses_seal_key: bool) -> None:
@@ -111,6 +128,8 @@ def test_restore_after_all_volumes_are_lost(tmp_path: Path, count: int, *, loses
         with cluster.client(token=log_in(cluster)) as client:
             assert client.kv.get("kept").data == {"a": "1"}
         assert not any(key.encode() in content for key in (offline_key, online_key) for content in files)
+        if loses_seal_key:
+            replace_all_keys(cluster, [offline_key, online_key])
 
 
 @pytest.mark.exhaustive

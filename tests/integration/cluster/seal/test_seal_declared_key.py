@@ -1,4 +1,4 @@
-"""A real node reports a declared key that does not work, and moves to it once it does."""
+"""Real nodes report a declared key that they cannot move to yet, and move to it once they can."""
 
 import json
 import re
@@ -8,8 +8,11 @@ from typing import Any
 import pyrage
 import pytest
 from support.command import Holdfast, holdfastd
-from support.running import configure, configured, eventually, running_cluster
+from support.released import install
+from support.running import await_serving, configure, configured, eventually, running_cluster, write_probe_secret
 
+from holdfast.client.local import LocalCluster
+from holdfast.client.local_node import LocalNode
 from holdfast.client.upgrade.corrections.seals import find_differing_seals
 from holdfast.client.upgrade.survey import Survey
 from holdfast.server.upgrade.node import review_node
@@ -61,3 +64,47 @@ def test_changed_key_is_reported_until_the_cluster_has_moved(tmp_path: Path) -> 
         identity_file.write_text(str(IDENTITIES["new"]))
         running.kill_and_start()
         running.cluster.wait_serving()
+
+
+@pytest.mark.exhaustive
+@pytest.mark.slow
+def test_key_that_changes_during_an_upgrade_waits_for_confirmation(tmp_path: Path) -> None:
+    identity_file = tmp_path / "identities"
+    identity_file.write_text("\n".join(map(str, IDENTITIES.values())))
+    identity_file.chmod(0o600)
+
+    def prepare(cluster: LocalCluster) -> None:
+        for node in cluster.nodes:
+            configure(node, seal=seal_section(identity_file, OLD))
+            install(node, "0.6.0")
+
+    def restart(node: LocalNode, release: str | None) -> None:
+        node.kill()
+        configure(node, seal=seal_section(identity_file, NEW))
+        install(node, release)
+        node.start()
+        await_serving(running, nodes)
+
+    def is_reported(node: LocalNode) -> bool:
+        return "not as declared" in running.seal_status(node).next_step
+
+    with running_cluster(3, prepare) as running:
+        holdfast = Holdfast(running)
+        nodes = running.cluster.nodes
+        write_probe_secret(running)
+        for node in nodes[:2]:
+            restart(node, None)
+        restart(nodes[2], "0.6.0")
+        assert is_reported(nodes[0])
+        assert holdfast.run("operator seal-provider apply dev").code != 0
+        eventually(lambda: holdfast("operator seal-provider list").count("healthy") >= 3, "all members report")
+        restart(nodes[1], "0.6.0")
+        for node in nodes[1:]:
+            restart(node, None)
+        eventually(lambda: holdfast.run("operator feature-level raise").code == 0, "the level is raised")
+        assert all(map(is_reported, nodes))
+        holdfast("operator seal-provider apply dev")
+        eventually(lambda: not any(map(is_reported, nodes)), "the old wrap is dropped")
+        identity_file.write_text(str(IDENTITIES["new"]))
+        running.kill_and_start()
+        await_serving(running, nodes)

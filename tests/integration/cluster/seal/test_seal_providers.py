@@ -305,8 +305,16 @@ def test_auto_unseal_with_transit_engine_of_another_cluster(tmp_path: Path) -> N
                 client.logical.write("transit/keys/unseal/rotate", {})
             running.kill_and_start()
             await_serving(running, running.cluster.nodes)
-            # Without the key version that wrapped the root key, only the shares unseal.
+            (node,) = running.cluster.nodes
+            eventually(lambda: "seal_provider_moved" in node.log_file.read_text(), "version 2 is adopted")
             with keeper.client() as client:
-                newest = {"min_decryption_version": 2, "min_encryption_version": 2}
-                client.logical.write("transit/keys/unseal/config", newest)
+                client.logical.write("transit/keys/unseal/config", {"min_decryption_version": 2})
+            running.kill_and_start()
+            await_serving(running, running.cluster.nodes)
+            # Without the key version that wrapped the root key, only the shares unseal.
+            node.kill()
+            with keeper.client() as client:
+                client.logical.write("transit/keys/unseal/rotate", {})
+                client.logical.write("transit/keys/unseal/config", {"min_decryption_version": 3})
+            node.start()
             await_health(running, {"other": "wrong_key"})
