@@ -409,8 +409,10 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     await alphabet_of(view, after.alphabet)
     changes_encoding = before is None or msgspec.structs.replace(before, decode_formats=after.decode_formats) != after
     if changes_encoding and not is_forced:
-        await safeguards.check_format(ctx, view, after)
-        if user := await safeguards.find_user(view, ctx.path):
+        user = await safeguards.find_user(view, ctx.path)
+        if user or before is None or before.encode_format != after.encode_format:  # masking ignores the format
+            safeguards.check_format(after)
+        if user:
             await safeguards.check_change(ctx, view, user, before, after)
     save(view, ctx.path, after)
     return Response()
@@ -445,7 +447,7 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     if kind != TOKENIZATION:
         template = await template_of(view, after.template)
         if kind == FPE and not is_forced and (before is None or before.template != after.template):
-            await safeguards.check_format(ctx, view, template)
+            safeguards.check_format(template)
             if before is not None:
                 await safeguards.check_change(ctx, view, name, await find_template(view, before.template), template)
     if len(after.masking_character[:1]) != 1:

@@ -6,41 +6,37 @@ FF1 has no integrity check: it decrypts any text of its alphabet. A wrong result
 from __future__ import annotations
 
 import functools
-import re
 from collections.abc import Iterator
 from itertools import pairwise
 
+from holdfast.engines.transform.layouts import find_layout
+from holdfast.engines.transform.patterns import TOKEN, matches, matches_none
 from holdfast.engines.transform.templates import compile_pattern, referenced_groups
-from holdfast.proto.errors import InvalidArgument
-
-_TOKEN = re.compile(
-    r"""
-      (?P<capture> \( (?: \?P?<\w+> | (?!\?) ) )
-    | (?P<open> \(\?: )
-    | (?P<flagged_open> \(\?[-\w]+: )
-    | (?P<close> \) )
-    | (?P<repeat> [*+] | \{\d+(?:,\d*)?\} )
-    | (?P<structure> [?|^$] | \\[Az] )
-    | (?P<unknown> \(\?[-\w]*\) | \\Q.*?(?:\\E|\Z) | \\[bBC] | \\[0-7]+ )
-    | (?P<character> \[\^?\]?(?:\[:\^?\w+:\]|\\.|[^\]\\])*+\] | \\[pPx]\{[^}]*\} | \\x.. | \\[pP]. | \\. | . )
-    """,
-    re.VERBOSE | re.DOTALL | re.ASCII,
-)
-"""The elements of a valid RE2 pattern. A `character` is a literal or a class."""
 
 
 def decodes_alike(before: str, after: str, alphabet: str) -> bool:
-    """Return whether two patterns are sure to decode each value that both match to the same result."""
-    if _without_group_names(before) == _without_group_names(after):
+    """Return whether two patterns are sure to decode each value that both match to the same result.
+
+    This must be transitive, because a value may have been encoded several changes ago.
+    """
+    if _normalize(before) == _normalize(after):
         return True
-    return _captures_alphabet(before, alphabet) and _captures_alphabet(after, alphabet)
+    if _captures_alphabet(before, alphabet) and _captures_alphabet(after, alphabet):
+        return True
+    layout = find_layout(before, alphabet)
+    return layout is not None and layout == find_layout(after, alphabet)
+
+
+def keeps_groups(pattern: str, encode_format: str) -> bool:
+    """Return whether a format has each capture group once, in the pattern's order."""
+    return referenced_groups(pattern, encode_format) == list(range(1, compile_pattern(pattern).groups + 1))
 
 
 def find_format_problem(pattern: str, encode_format: str, alphabet: str) -> str:
     """Return why values in this format may not decode to their originals, or ""."""
     if not encode_format:
         return ""
-    if referenced_groups(pattern, encode_format) != list(range(1, compile_pattern(pattern).groups + 1)):
+    if not keeps_groups(pattern, encode_format):
         return "encode_format does not have each capture group once, in the pattern's order"
     if has_uncaptured_data(pattern, alphabet):
         return "encode_format discards the data that the pattern matches outside its capture groups"
@@ -51,7 +47,7 @@ def find_format_problem(pattern: str, encode_format: str, alphabet: str) -> str:
 def has_uncaptured_data(pattern: str, alphabet: str) -> bool:
     """Return whether a class outside the capture groups matches several characters of the alphabet."""
     classes = {text for text, is_captured in _characters(pattern) if not is_captured}
-    return any(_matches(f"(?s:.*){text}(?s:.*){text}(?s:.*)", alphabet) is not False for text in classes)
+    return any(matches(f"(?s:.*){text}(?s:.*){text}(?s:.*)", alphabet) is not False for text in classes)
 
 
 def _captures_alphabet(pattern: str, alphabet: str) -> bool:
@@ -59,13 +55,13 @@ def _captures_alphabet(pattern: str, alphabet: str) -> bool:
 
     Such a pattern encrypts exactly those characters of a value that are in the alphabet, without cycle walking.
     """
-    kinds = [token.lastgroup for token in _TOKEN.finditer(pattern)]
+    kinds = [token.lastgroup for token in TOKEN.finditer(pattern)]
     if {"unknown", "flagged_open"} & set(kinds):
         return False
     if ("close", "repeat") in pairwise(kinds):  # a repeated group captures only its last match
         return False
     return all(
-        _matches(f"{text}*", alphabet) if is_captured else _matches(f"(?s:.*){text}(?s:.*)", alphabet) is False
+        matches(f"{text}*", alphabet) if is_captured else matches_none(text, alphabet)
         for text, is_captured in set(_characters(pattern))
     )
 
@@ -73,7 +69,7 @@ def _captures_alphabet(pattern: str, alphabet: str) -> bool:
 def _characters(pattern: str) -> Iterator[tuple[str, bool]]:
     """Yield each literal and class, and whether it is in a capture group."""
     enclosing = []
-    for token in _TOKEN.finditer(pattern):
+    for token in TOKEN.finditer(pattern):
         match token.lastgroup:
             case "capture" | "open" | "flagged_open":
                 enclosing.append(token.lastgroup)
@@ -83,13 +79,11 @@ def _characters(pattern: str) -> Iterator[tuple[str, bool]]:
                 yield token[0], "capture" in enclosing
 
 
-def _without_group_names(pattern: str) -> str:
-    return _TOKEN.sub(lambda token: "(" if token["capture"] else token[0], pattern)
-
-
-def _matches(pattern: str, text: str) -> bool | None:
-    """Return whether a pattern matches the whole text, or None if it cannot be compiled."""
-    try:
-        return compile_pattern(f"(){pattern}").fullmatch(text) is not None
-    except InvalidArgument:
-        return None
+def _normalize(pattern: str) -> str:
+    """Return a pattern without its group names and outer anchors, which do not affect a match of the whole value."""
+    tokens = ["(" if token["capture"] else token[0] for token in TOKEN.finditer(pattern)]
+    if tokens[0] in ("^", r"\A"):
+        del tokens[0]
+    if tokens[-1] in ("$", r"\z"):
+        del tokens[-1]
+    return "".join(tokens)

@@ -9,7 +9,7 @@ from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason,
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.records import find
 from holdfast.engines.transform.records import FPE, Template, Transformation, alphabet_of, find_alphabet, find_template
-from holdfast.engines.transform.reversibility import decodes_alike, find_format_problem
+from holdfast.engines.transform.reversibility import decodes_alike, find_format_problem, keeps_groups
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 
@@ -35,14 +35,13 @@ async def check_unused(view: StorageView, path: str) -> None:
         )
 
 
-async def check_format(ctx: HandlerContext, view: StorageView, template: Template) -> None:
-    """Raise InvalidArgument if a template's encode_format cannot be reversed."""
-    if not template.encode_format:
-        return
-    alphabet = await alphabet_of(view, template.alphabet)
-    if problem := await ctx.compute(find_format_problem, template.pattern, template.encode_format, alphabet):
+def check_format(template: Template) -> None:
+    """Raise InvalidArgument if an encode_format rearranges the groups. Other losses depend on the encoded value."""
+    if template.encode_format and not keeps_groups(template.pattern, template.encode_format):
         raise InvalidArgument(
-            f"{problem}, so values would not decode to their originals: correct or clear it", field="encode_format"
+            "encode_format does not have each capture group once, in the pattern's order, so values would not decode to"
+            " their originals: correct or clear it",
+            field="encode_format",
         )
 
 
@@ -61,7 +60,7 @@ async def check_change(
         raise FailedPrecondition(
             f"with this {'pattern' if is_same_alphabet else 'alphabet'}, the existing values of the transformation"
             f" {user} could decode to other values: create another template and transformation, or set force=true if"
-            " no value depends on the current template"
+            " no value depends on the difference (this needs feature level 6)"
         )
 
 

@@ -30,7 +30,7 @@ MUTANTS = (
         Edit(
             "engines/transform/reversibility.py",
             "decodes_alike",
-            "_without_group_names(before) == _without_group_names(after)",
+            "_normalize(before) == _normalize(after)",
             "True",
         ),
         _TRANSFORM,

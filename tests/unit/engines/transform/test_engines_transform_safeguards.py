@@ -54,6 +54,61 @@ def test_pattern_is_alike_only_if_it_encrypts_the_same_characters(pattern: str, 
     assert decodes_alike(PATTERN, pattern, digits) is is_alike
 
 
+@pytest.mark.parametrize(
+    ("before", "after", "value"),
+    [
+        (r"(\d{4})-(\d{4})-\d{4}", r"(\d{4})[- ]?(\d{4})[- ]?\d{4}", "2718-2818-2845"),
+        (r"\d{2}(\d{6})\d{4}", r"(?:#|no\. )?[0-9][0-9]([0-9]{6,9})\d{4}", "271828182845"),
+        (r"([1-9]\d{3})-(\d{4})", r"([1-9]\d{3})[-/](\d{4,6})", VALUE),
+        (r"([1-4]{1,2})-([5-9]{1,5})", r"([1-4]{1,3})[- ]([5-9]+)", "2-78896"),
+        (r"(\d+)-\d+", r"^(\d+)-\d+$", "271828-18"),
+    ],
+)
+async def test_harmless_change_of_a_partial_pattern_is_accepted(before: str, after: str, value: str) -> None:
+    node = await transform_node()
+    await node.ask("update", "transform/template/t", {"pattern": before, "force": True})
+    encoded = await node.ask("update", "transform/encode/r", {"value": value})
+    await node.ask("update", "transform/template/t", {"pattern": after})
+    decoded = await node.ask("update", "transform/decode/r", {"value": encoded["encoded_value"]})
+    assert decoded == {"decoded_value": value}
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        (r"(\d+)\d{4}", r"(\d+)\d{3}"),
+        (r"(\d+)-\d+", r"(\d+)\d*-\d"),
+        (r"\w{2}(\d+)", r"X\w{2}(\d+)"),
+        (r"([1-4]{1,2}[5-9]+)", r"([1-4]{1,3}[5-9]+)"),
+        (r"(\d{6})(\d)?\d", r"(\d{6})\d(?:\d)?"),
+    ],
+)
+def test_partial_patterns_that_encrypt_differently_are_not_alike(before: str, after: str) -> None:
+    assert not decodes_alike(before, after, digits)
+
+
+async def test_format_that_reorders_groups_is_rejected() -> None:
+    with pytest.raises(InvalidArgument, match="would not decode"):
+        await (await transform_node()).ask("update", "transform/template/t", {"encode_format": "$2-$1"})
+
+
+async def test_format_replaces_any_separator_but_no_data() -> None:
+    node = await transform_node({"type": "masking", "template": "t"})
+    await node.ask("update", "transform/template/t", {"pattern": r"(\d{4}).(\d{4})", "encode_format": "$1-$2"})
+    await node.ask("delete", "transform/transformation/x")
+    await node.ask("update", "transform/transformation/x", {**FPE, "allowed_roles": "r"})
+    assert await node.ask("update", "transform/decode/r", await encode(node)) == {"decoded_value": VALUE}
+    with pytest.raises(InvalidArgument, match="another value"):
+        await node.ask("update", "transform/encode/r", {"value": "271802818"})
+
+
+async def test_masking_template_can_gain_a_group_that_its_format_lacks() -> None:
+    node = await transform_node({"type": "masking", "template": "t"})
+    await node.ask("update", "transform/template/t", {"encode_format": "$1-$2"})
+    await node.ask("update", "transform/template/t", {"pattern": r"(\d{4})-(\d)\d(\d{2})"})
+    assert await encode(node) == {"value": "****-*8**"}
+
+
 @pytest.mark.parametrize("path", ["alphabet/a", "template/t"])
 async def test_only_fpe_prevents_a_deletion(path: str) -> None:
     with pytest.raises(FailedPrecondition, match="transformation x needs"):
@@ -83,8 +138,6 @@ async def test_stored_unsafe_format_is_listed_and_only_decodes(pattern: str, enc
     node = await transform_node()
     await node.ask("update", "transform/template/t", {"pattern": pattern, "force": True})
     encoded = await encode(node)
-    with pytest.raises(InvalidArgument, match="would not decode"):
-        await node.ask("update", "transform/template/t", {"encode_format": encode_format})
     async with edit_mount(node, "transform/") as view:
         save(view, "template/t", Template(pattern=pattern, alphabet="a", encode_format=encode_format))
     assert await reported(node) == [("transform/transformation/x", "irreversible")]
