@@ -76,6 +76,10 @@ IMPORT_VERSION = {
     "version": Integer("An existing version that has only a public key, to add the private key to.", default=0),
 }
 VAULT_IMPORT_VERSION = deferred(IMPORT_VERSION, "ciphertext")
+_COUNTER_MODE_WARNING = (
+    "do not restore this backup in a Vault after 1.19.0, which may switch the key to HKDF at its next restart and then"
+    " cannot decrypt its data: use the migration's rollback instead"
+)
 RESTORE = {
     "backup": Text(
         f"The value that backup/<name> returned in Holdfast or Vault, of at most {BACKUP_BYTES_MAX:,} bytes.",
@@ -238,7 +242,10 @@ async def back_up(ctx: HandlerContext, view: StorageView) -> Response:
     await store.save(view, name, key, changed, {})
     secrets = await store.all_material(view, key)
     text = backup.encode_backup(name, changed, secrets)
-    return Response(data={"backup": text}, warnings=warn_of_backup_size(text, len(secrets)))
+    warnings = warn_of_backup_size(text, len(secrets))
+    if key.counter_kdf and key.imported:
+        warnings += (_COUNTER_MODE_WARNING,)
+    return Response(data={"backup": text}, warnings=warnings)
 
 
 async def restore(ctx: HandlerContext, view: StorageView) -> Response:

@@ -12,7 +12,7 @@ from holdfast.core.plugin.helpers import soft_delete
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
 from holdfast.engines.transit import store
 from holdfast.engines.transit.backup_format import encode_backup, is_vault_type
-from holdfast.engines.transit.keyring import Key
+from holdfast.engines.transit.keyring import Key, Material
 from holdfast.server.rollback.area import Area, find_differences
 from holdfast.server.rollback.late_writes import KEY, key_creation_time
 from holdfast.server.rollback.objects import Data
@@ -20,6 +20,10 @@ from holdfast.server.rollback.report import Severity
 
 _KIND = KEY
 _PROBE = b"holdfast rollback"
+_SWITCHED = (
+    "Vault has switched it to HKDF, and cannot decrypt its data until it is replaced: whatever Vault encrypted after"
+    " the switch is then lost"
+)
 _SETTINGS = {
     "min_decryption_version": "min_decryption",
     "min_encryption_version": "min_encryption",
@@ -71,15 +75,29 @@ async def _carry_key(area: Area, name: str) -> None:
             key = _merge_settings(area, name, key, current)
         if not _may_configure(area, name, key, current):
             return
-        if current is not None and is_same_key and current["latest_version"] > key.latest:
+        if key.counter_kdf and key.type == "aes128-gcm96":
+            reason = "Vault cannot decrypt with a 128-bit key in counter mode: encrypt its data with another key first"
+            area.add(Severity.NOT_CARRIED, _KIND, name, reason)
+        if key.counter_kdf and current is not None and current.get("kdf") == "hkdf_sha256":
+            if area.confirm(Severity.OVERWRITTEN, _KIND, name, _SWITCHED):
+                area.changed("update", _KIND, name)
+                await _restore(area, name, key, secrets)
+        elif current is not None and is_same_key and current["latest_version"] > key.latest:
             area.add(Severity.NOTE, _KIND, name, "Vault has rotated it since, and keeps its newer versions")
             if changes := {field: _config(key)[field] for field in find_differences(_config(key), current)}:
                 area.changed("update", _KIND, name)
                 await area.write(f"{path}/config", changes)
         elif current is None or not is_same_key or not _has_settings(key, current):
             area.changed("create" if current is None else "update", _KIND, name)
-            backup = encode_backup(name, key, secrets)
-            await area.write(f"restore/{name}", {"backup": backup, "force": True}, secret=True)
+            await _restore(area, name, key, secrets)
+
+
+async def _restore(area: Area, name: str, key: Key, secrets: Mapping[int, Material]) -> None:
+    if key.counter_kdf and key.imported:  # Vault 1.21 switches such a key to HKDF when it next loads it
+        key = replace(key, imported=False)
+        reason = "to keep its key derivation, Vault gets it as a generated key: it can rotate, but not import a version"
+        area.add(Severity.NOTE, _KIND, name, reason)
+    await area.write(f"restore/{name}", {"backup": encode_backup(name, key, secrets), "force": True}, secret=True)
 
 
 def _config(key: Key) -> Data:

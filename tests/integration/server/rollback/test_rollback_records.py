@@ -1,5 +1,6 @@
 """Secret IDs, signing keys and plugin records go back through `sys/raw`, and what nobody changed is not written."""
 
+import base64
 import contextlib
 import json
 import os
@@ -42,6 +43,7 @@ POLICIES = {
 }
 ALGORITHMS = {"withdrawn": "ES256", "retired": "EdDSA", "new": "RS256"}
 CONFLICT = "plugin-records:store/"
+SWITCHED = "transit-key:transit/counter"
 
 
 def issue_secret_id(api: Api, role: str, **settings: Any) -> dict[str, str]:
@@ -91,7 +93,28 @@ def fill_vault(vault: RaftVault, checksum: str) -> SimpleNamespace:
     return held
 
 
+def add_counter_mode_key(cluster: Api, held: SimpleNamespace) -> None:
+    """Add a key as Vault 1.19 imports it, and encrypt with it."""
+    cluster.write("transit/keys/counter", derived=True, exportable=True, allow_plaintext_backup=True)
+    document = json.loads(base64.b64decode(cluster.read("transit/backup/counter")["backup"]))
+    document["policy"] |= {"kdf": 0, "Imported": True}
+    cluster.write("transit/restore/counter", backup=to_base64(document), force=True)
+    held.ciphertext = cluster.write("transit/encrypt/counter", plaintext="AQID", context="BAUG")["data"]["ciphertext"]
+    document["policy"]["kdf"] = 1
+    held.switched_backup = to_base64(document)
+
+
+def to_base64(document: dict[str, Any]) -> str:
+    return base64.b64encode(json.dumps(document).encode()).decode()
+
+
+def decrypts_after_reload(held: SimpleNamespace) -> bool:
+    held.vault.write("sys/plugins/reload/backend", mounts=["transit/"])
+    return held.vault.request("POST", "transit/decrypt/counter", {"ciphertext": held.ciphertext, "context": "BAUG"}).ok
+
+
 def change_holdfast(cluster: Api, held: SimpleNamespace) -> None:
+    add_counter_mode_key(cluster, held)
     cluster.write("sys/policies/acl/extended", policy=EXCEPTION % "old" + EXCEPTION % "new")
     cluster.write("sys/policies/acl/new-team", policy=FOLDER)
     cluster.write("auth/approle/role/local", role_id="local", local_secret_ids=True)
@@ -188,7 +211,9 @@ def returned(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
             with mock.patch.object(runner, "carry_signing_keys"), mock.patch.object(signing_keys, "_EXPIRY_WAIT_S", 0):
                 held.without_keys = saved.run(vault)
             held.contested = vault.read("store/data/contested")
-            held.report = saved.run(vault, accepted=[CONFLICT, "automatic-rotations"])
+            held.keeps_counter_mode = decrypts_after_reload(held)
+            vault.write("transit/restore/counter", backup=held.switched_backup, force=True)
+            held.report = saved.run(vault, accepted=[CONFLICT, "automatic-rotations", SWITCHED])
         yield held
 
 
@@ -259,6 +284,15 @@ def test_one_name_accepts_all_automatic_rotations(returned: SimpleNamespace) -> 
     assert returned.preview.unaccepted == [CONFLICT, "transit-key:transit/a", "transit-key:transit/b"]
     assert returned.preview.names_to_accept == ["automatic-rotations", CONFLICT]
     assert not returned.report.is_incomplete
+
+
+def test_key_in_counter_mode_decrypts_after_vault_loads_it_again(returned: SimpleNamespace) -> None:
+    assert returned.keeps_counter_mode
+
+
+def test_key_that_vault_switched_to_hkdf_is_replaced_once_accepted(returned: SimpleNamespace) -> None:
+    assert "overwritten" in {item.severity for item in returned.report.findings if item.name == "transit/counter"}
+    assert decrypts_after_reload(returned)
 
 
 def test_estimate_counts_each_kv_version(returned: SimpleNamespace) -> None:

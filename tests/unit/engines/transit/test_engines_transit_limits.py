@@ -104,6 +104,13 @@ async def test_counter_mode_needs_level_6() -> None:
         await node.ask("update", "transit/restore/copy", backup)
 
 
+async def test_backup_of_an_imported_key_in_counter_mode_warns_of_newer_vaults() -> None:
+    node = await mounted_node(TransitEngine(), {"keys/k": {"derived": True, **EXPORTABLE}})
+    await node.ask("update", "transit/restore/copy", to_backup(await read_policy(node) | {"kdf": 0, "Imported": True}))
+    assert not (await node.respond("read", "transit/backup/k")).warnings
+    assert "HKDF" in (await node.respond("read", "transit/backup/copy")).warnings[0]
+
+
 async def test_ed25519_public_key_needs_level_6_and_cannot_be_derived() -> None:
     node = await mounted_node(TransitEngine(), {"keys/k": {"type": "ed25519", **EXPORTABLE}})
     policy = await read_policy(node)
