@@ -213,7 +213,10 @@ def _schedule(
 
 
 def _hsm_keys(managed: ManagedCertificate) -> list[HsmKey]:
-    return [HsmKey(label_of(managed.id), key_id) for key_id in sorted(managed.hsm_keys)]
+    key_ids = managed.hsm_keys
+    if managed.pending and managed.pending.hsm:
+        key_ids = key_ids | {managed.pending.hsm}
+    return [HsmKey(label_of(managed.id), key_id) for key_id in sorted(key_ids)]
 
 
 MANAGED_CERTIFICATES = StoredObjects(

@@ -480,3 +480,19 @@ async def test_rsa_key_encrypts_only_what_the_hsm_can_decrypt(make: Any) -> None
         await node.ask("delete", "transit/versions/k")
         await node.ask("delete", "transit/deleted/k")
         await node.work()
+
+
+async def test_certificate_keys_check_their_padding_and_are_reported_even_if_pending(make: Any) -> None:
+    async with make() as hsm:
+        node = await CoreNode(engines=[PkiEngine(hsm)]).bootstrap()
+        await node.ask("update", "sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+        for issuer, key_type in (("self", "rsa"), ("unknown", "ec")):
+            policy = {"subject": "CN=a.example.com", "key_type": key_type, "hsm": True, "issuer": issuer}
+            await node.ask("update", f"pki/managed/certificates/{key_type}", policy, timeout_s=120)
+        with pytest.raises(InvalidArgument, match="cannot decrypt RSA-OAEP-256"):
+            await node.ask("update", "pki/managed/jose/wrap/rsa", {"algorithm": "RSA-OAEP-256", "value": DIGEST})
+        (warning,) = (await node.respond("delete", "sys/mounts/pki")).warnings
+        labels = warning.rpartition(": ")[2].split(", ")
+        assert len(labels) == 2
+        for label in labels:
+            await hsm.destroy(label)
