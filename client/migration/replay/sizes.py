@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from holdfast.client.migration.replay.dry_run import UNKNOWN
+from holdfast.common.json_codec import LARGE_PARAMETERS
 
 _ASSUMED_STRING_BYTES = 4096
 """A request's size is in doubt if it would exceed the limit with hashed strings of this length."""
@@ -19,7 +20,7 @@ class SizeLimits(NamedTuple):
 
     data_bytes: int
     batch_bytes: int
-    """Replaces `data_bytes` for a request with `batch_input`."""
+    """Replaces `data_bytes` for a request with one of `LARGE_PARAMETERS`."""
     batch_items: int
     depth: int
 
@@ -43,7 +44,7 @@ def find_excess(data: Mapping[str, Any], headers: Mapping[str, Any], limits: Siz
         case [str(length)] if length.isdecimal():
             size = int(length)
             hashes = 0
-    limit = limits.batch_bytes if batch else limits.data_bytes
+    limit = limits.batch_bytes if any(map(data.get, LARGE_PARAMETERS)) else limits.data_bytes
     if size > limit:
         return Excess(f"the request is larger than {limit:,} bytes")
     if size + hashes * _ASSUMED_STRING_BYTES > limit:

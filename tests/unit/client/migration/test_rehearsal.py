@@ -104,6 +104,7 @@ def test_template_is_rendered_to_a_path_that_vault_can_serve(value: str, path: s
         ({"a": [UNKNOWN] * 3}, "", False),
         ({"a": [UNKNOWN] * 3}, "100", None),
         ({"batch_input": [{}] * 5}, "20000", None),
+        ({"ciphertext": UNKNOWN}, "20000", None),
         ({"batch_input": [{}] * 6}, "", True),
         ({"a": [[[1]]]}, "", True),
     ],
