@@ -32,6 +32,7 @@ from holdfast.auth.cert.revocation import (
     is_of_another_ca,
     is_same_name,
     is_signed_by,
+    is_superseded,
     key_id_of,
     parse_crl,
 )
@@ -213,8 +214,11 @@ async def fetch_next(
             is_verified = check_successor(crl, existing, trusted)
             if not is_verified and crl.last_update_utc > context.now + SKEW:  # it would block every genuine one
                 raise Rejected("the fetched CRL is dated in the future, and no role has its CA: check the clocks")
+            if is_superseded(crl, existing, context.now):
+                raise _older_than_stored()
             if not is_verified and not claims_same_ca(crl, existing):
-                if await unverified_crls.save_if_changed(view, name, crl, existing):
+                is_later = crl.last_update_utc >= existing.last_update_utc
+                if is_later and await unverified_crls.save_if_changed(view, name, crl, existing, context.now):
                     return False  # an error would discard the write, so the next attempt reports it
                 raise Rejected(
                     "the fetched CRL identifies its CA differently than the stored CRL, and no role has that CA to"
@@ -224,12 +228,15 @@ async def fetch_next(
             metadata = msgspec.structs.replace(metadata, issuer=listed.issuer, key_id=listed.key_id)
             is_authentic = is_verified or listed.url.lower().startswith("https:")
             previous = await unverified_crls.find(view, name, existing)
+            is_replay = previous is not None and is_superseded(crl, previous, context.now)
             # Those nodes also read only the stored CRL.
             if not is_authentic and await view.feature_level() >= FeatureLevel.V0_7:
+                if is_replay or crl.last_update_utc < existing.last_update_utc:  # `find` would ignore the latter
+                    raise _older_than_stored()
                 await unverified_crls.save(view, name, crl, previous)
                 LISTS.put(view, name, metadata)
                 return True
-            if previous is not None and previous.last_update_utc <= crl.last_update_utc and is_authentic:
+            if is_authentic and not is_replay:
                 unverified_crls.delete(view, name)
         _put(view, name, crl, metadata)
         return True
@@ -246,6 +253,10 @@ async def fetch_next(
         if await context.attempt(f"crls/{name}", refresh, name, listed):
             return True
     return False
+
+
+def _older_than_stored() -> Rejected:
+    return Rejected("the fetched CRL is older than the stored one: if a clock was wrong, write crls/<name> again")
 
 
 def _inspect(context: AttentionContext, name: str, crl: CrlMetadata) -> list[Item]:

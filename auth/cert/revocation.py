@@ -174,8 +174,7 @@ def check_successor(
 ) -> bool:
     """Return whether one of `cas` signed a fetched CRL and the stored one. Raises Rejected if it is not its successor.
 
-    CRLs are usually fetched without TLS, so the new one must be signed by the same CA, have the same scope and not be
-    older.
+    CRLs are usually fetched without TLS, so the new one must be signed by the same CA and have the same scope.
     """
     name = stored.issuer.public_bytes()
     fetched_name = fetched_crl.issuer.public_bytes()
@@ -189,9 +188,14 @@ def check_successor(
         raise Rejected(
             "the fetched CRL covers other certificates than the stored CRL: to accept this, write crls/<name> again"
         )
-    if fetched_crl.last_update_utc < stored.last_update_utc:
-        raise Rejected("the fetched CRL is older than the stored one")
     return bool(signers)
+
+
+def is_superseded(
+    fetched: x509.CertificateRevocationList, known: x509.CertificateRevocationList, now: datetime
+) -> bool:
+    """Return whether a fetched CRL is older than a known one. A date in the future came from a wrong clock."""
+    return fetched.last_update_utc < known.last_update_utc <= now + SKEW
 
 
 def claims_same_ca(first: x509.CertificateRevocationList, second: x509.CertificateRevocationList) -> bool:

@@ -7,10 +7,12 @@ Earlier releases neither read nor delete these records, so a newer stored CRL su
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from holdfast.auth.cert.revocation import decode_stored_crl, is_same_name
+from holdfast.auth.cert.revocation import decode_stored_crl, is_same_name, is_superseded
 from holdfast.auth.common.http_client import BYTES_MAX
 from holdfast.core.plugin import StorageView
 from holdfast.proto.errors import Rejected
@@ -33,12 +35,16 @@ async def find(
 
 
 async def save_if_changed(
-    view: StorageView, name: str, fetched: x509.CertificateRevocationList, stored: x509.CertificateRevocationList
+    view: StorageView,
+    name: str,
+    fetched: x509.CertificateRevocationList,
+    stored: x509.CertificateRevocationList,
+    now: datetime,
 ) -> bool:
     """Keep a fetched CRL unless the previous one is newer or has the same entries. Return whether it was kept."""
     previous = await find(view, name, stored)
     if previous is not None:
-        if fetched.last_update_utc < previous.last_update_utc:
+        if is_superseded(fetched, previous, now):
             return False
         if {entry.serial_number for entry in fetched} == {entry.serial_number for entry in previous}:
             return False
@@ -55,8 +61,6 @@ async def save(
     """Replace the result of `find`, and keep the serial numbers that only it listed. Raises Rejected."""
     dropped: set[bytes] = set()
     if previous is not None:
-        if fetched.last_update_utc < previous.last_update_utc:
-            raise Rejected("the fetched CRL is older than the stored one")
         dropped.update((await view.get(f"{_DROPPED}/{name}") or b"").split())
         dropped.update(b"%x" % entry.serial_number for entry in previous)
         dropped.difference_update(b"%x" % entry.serial_number for entry in fetched)

@@ -201,3 +201,26 @@ async def test_only_a_genuine_unverified_crl_ends_an_overdue_one(is_genuine):
         served.append(crl_of(office if is_genuine else Authority("Office CA", office.now)))
         await refresh(node)
     assert bool(await log_in(node, client.chain)) == is_genuine
+
+
+@pytest.mark.parametrize(("before", "after"), [("office", "office"), ("root", "root"), ("root", "office")])
+async def test_crl_dated_by_a_wrong_clock_blocks_no_later_revocation(before, after):
+    node, root = await node_and_root()
+    office = Authority("Office CA", root.now, root)
+    trusted = {"root": root, "office": office}
+    client = office.issue()
+    served = [crl_of(office)]
+
+    async def serve_after(days, *revoked):
+        node.time += days * DAY.total_seconds()
+        office.now += days * DAY
+        served.append(crl_of(office, *revoked))
+        await refresh(node)
+
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, trusted[before], url=url)
+        await serve_after(300)
+        await node.ask("update", "auth/cert/certs/web", {"certificate": trusted[after].pem})
+        await serve_after(-300, client)
+    assert await log_in(node, office.issue().chain)
+    assert not await log_in(node, client.chain)
