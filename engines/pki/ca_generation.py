@@ -278,11 +278,11 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
     )
     certificate = await ctx.compute(certificates.sign, plan, authority)
     try:
-        name_constraints.check(certificate, issuer.chain)
+        name_constraints.check(certificate, issuer, ctx.now)
     except InvalidArgument:  # a CA's name, such as "Issuing", is not meant as a host name
         plan = msgspec.structs.replace(plan, names=_names({**data, "common_name": ""}))
         certificate = await ctx.compute(certificates.sign, plan, authority)
-        name_constraints.check(certificate, issuer.chain)
+        name_constraints.check(certificate, issuer, ctx.now)
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     body = format_certificate(data, certificate, issuer, None)
     encode = forms.to_base64 if data["format"] == "der" else forms.pem

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import functools
 import hashlib
+import itertools
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -133,14 +134,28 @@ def find_crl_signer(issuers: Iterable[Issuer], authority: str) -> Issuer | None:
     return next((issuer for issuer in own if issuer.key_id and "crl-signing" in issuer.usage), None)
 
 
-def direct_path(chain: Sequence[bytes]) -> Sequence[bytes]:
-    """Return the first path through a chain, up to the first CA that has a root certificate."""
+def select_path(issuer: Issuer, now_s: float) -> Sequence[bytes]:
+    """Return the one path through an issuer's chain whose constraints apply to a new certificate."""
+    return _listed_path(issuer.chain) if issuer.manual else _direct_path(issuer.chain, now_s)
+
+
+def _listed_path(chain: Sequence[bytes]) -> Sequence[bytes]:
+    """Return the path that a chain begins with. As in OpenSSL, the string types of names do not matter."""
+    for length, (child, parent) in enumerate(itertools.pairwise(chain), 1):
+        is_linked = x509_reader.parse_certificate(child).issuer == x509_reader.parse_certificate(parent).subject
+        if describe(child).is_root or not is_linked:
+            return chain[:length]
+    return chain
+
+
+def _direct_path(chain: Sequence[bytes], now_s: float) -> Sequence[bytes]:
+    """Return the path that prefers unexpired parents, and among those a root."""
     path = list(chain[:1])
     while path and not describe(path[-1]).is_root:
         parents = [der for der in chain if der not in path and _is_issued_by(path[-1], der)]
         if not parents:
             break
-        path.append(next((der for der in parents if describe(der).is_root), parents[0]))
+        path.append(max(parents, key=lambda der: (describe(der).not_after >= now_s, describe(der).is_root)))
     return path
 
 

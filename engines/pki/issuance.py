@@ -102,7 +102,7 @@ async def sign_and_store(
         certificate = await ctx.compute(run_without_thread, sign, plan, authority)
     else:
         certificate = await ctx.compute(sign, plan, authority)
-    name_constraints.check(certificate, issuer.chain)
+    name_constraints.check(certificate, issuer, ctx.now)
     if not role.no_store:
         record = Certificate(
             certificate=certificate, issuer_id=issuer_id, authority=issuer.authority, expires=not_after

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
+from datetime import datetime
 from typing import Any
 
 from cryptography import x509
@@ -14,6 +15,7 @@ from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import hierarchy
 from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.name_validation import to_idna
+from holdfast.engines.pki.records import Issuer
 from holdfast.proto.errors import InvalidArgument
 
 _TYPES: Mapping[str, tuple[Any, str]] = {
@@ -88,16 +90,15 @@ def _subtrees(data: Mapping[str, Any], prefix: str) -> Iterator[x509.GeneralName
                 ) from None
 
 
-def check(certificate: bytes, chain: Sequence[bytes]) -> None:
-    """Raise InvalidArgument if a CA in the chain forbids one of the certificate's subject alternative names.
+def check(certificate: bytes, issuer: Issuer, now: datetime) -> None:
+    """Raise InvalidArgument if a CA in the issuer's chain forbids one of a DER certificate's subject alternative names.
 
-    The arguments are DER, and the chain starts with the issuer. It may include cross-signed
-    alternatives; a verifier needs only one valid path, so only the direct one is checked.
+    The chain may include cross-signed alternatives. A verifier needs only one valid path, so only one is checked.
     """
-    if not any(parse_ca(der).has_name_constraints for der in chain):
+    if not any(parse_ca(der).has_name_constraints for der in issuer.chain):
         return
     leaf = parse_certificate(certificate)
-    for der in hierarchy.direct_path(chain):
+    for der in hierarchy.select_path(issuer, now.timestamp()):
         constraints = extension_of(parse_certificate(der), x509.NameConstraints)
         if constraints and not all(
             is_allowed(name, constraints) for name in extension_of(leaf, x509.SubjectAlternativeName) or ()

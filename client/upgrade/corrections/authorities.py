@@ -107,8 +107,9 @@ CORRECTIONS = (
     ),
     Correction(
         area="CA chains",
-        change="`ca_chain` includes [every renewed and cross-signed parent](../secrets-engines/pki.md#chains)",
-        action="Set `manual_chain` for clients that need exactly one path",
+        change="`ca_chain` includes [every renewed and cross-signed parent](../secrets-engines/pki.md#chains). Name"
+        " constraints come from a parent's root or renewed certificate, not from the one that was imported first",
+        action="Set `manual_chain` for clients that need exactly one path, or to enforce the constraints of another",
         reason="Vault",
         check=find_derived_chains,
     ),

@@ -49,9 +49,16 @@ class Party:
         return self.sign(self.child("client"), serial, days, is_ca=False)
 
     def sign(
-        self, holder: Party, serial: int = 0, days: float = 1000, *, key_id: bytes = b"", is_ca: bool = True
+        self,
+        holder: Party,
+        serial: int = 0,
+        days: float = 1000,
+        *,
+        key_id: bytes = b"",
+        is_ca: bool = True,
+        domain: str = "",
     ) -> Signed:
-        """Return a certificate that expires in some days, which may be negative."""
+        """Return a certificate that expires in some days, which may be negative. domain: a name constraint."""
         key_id = key_id or holder.key_id
         builder = x509.CertificateBuilder(
             issuer_name=self.subject,
@@ -68,6 +75,8 @@ class Party:
             (x509.AuthorityKeyIdentifier(key_id if holder is self else self.key_id, None, None), False),
         ):
             builder = builder.add_extension(extension, critical)
+        if domain:
+            builder = builder.add_extension(x509.NameConstraints([x509.DNSName(domain)], None), critical=True)
         return Signed(builder.sign(self.key, hashes.SHA256()), self, holder if is_ca else None)
 
 

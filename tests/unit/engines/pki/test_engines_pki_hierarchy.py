@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509.name import _ASN1Type
 from support.ca_histories.material import Party, name_of
 from support.ca_histories.verifiers import VALID, verify
 from support.node.attention import edit_mount
@@ -113,3 +114,42 @@ async def test_prefixed_extended_key_usage_is_ignored_only_in_vault_mode(vault_m
     node = await pki({**WEB, "ext_key_usage": "ExtKeyUsageOCSPSigning"})
     usages = (await issued(node)).extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     assert (x509.ExtendedKeyUsageOID.OCSP_SIGNING in usages) != vault_mode
+
+
+async def assert_only_permitted_names_are_issued(node):
+    await issue(node)
+    with pytest.raises(InvalidArgument, match="name constraints"):
+        await node.ask("update", "pki/issue/r", {"common_name": "b.example.com"})
+
+
+async def test_constraints_of_a_cross_certificate_apply_if_a_manual_chain_lists_it_first():
+    node = await empty_pki()
+    parent = ROOT.child("Parent")
+    issuing = ROOT.child("Issuing")
+    await import_ca(node, parent.sign(issuing).pem, issuing.key_pem)
+    paths = [await import_ca(node, ca.pem) for ca in (ROOT.sign(parent, domain="a.example.com"), parent.root)]
+    leaf = await node.ask("update", "pki/issue/r", {"common_name": "b.example.com"})
+    assert verify(leaf["certificate"], [parent.root.pem], node.time, leaf["ca_chain"]) == VALID
+    manual = ["self", *(path.removeprefix("issuer/") for path in paths)]
+    await node.ask("patch", "pki/issuer/default", {"manual_chain": manual})
+    await assert_only_permitted_names_are_issued(node)
+
+
+async def test_constraints_of_a_cross_certificate_apply_once_the_root_has_expired():
+    node = await empty_pki()
+    parent = ROOT.child("Parent")
+    issuing = ROOT.child("Issuing")
+    parents = (ROOT.sign(parent, domain="a.example.com").pem, parent.sign(parent, days=-1).pem)
+    await import_ca(node, parent.sign(issuing).pem, issuing.key_pem, *parents)
+    await assert_only_permitted_names_are_issued(node)
+
+
+async def test_constraints_apply_if_a_manual_parent_has_another_string_type():
+    node = await empty_pki()
+    issuing = ROOT.child("Issuing")
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Root", _ASN1Type.PrintableString)])
+    reissued = Party(name, ROOT.now, ROOT.key)
+    await import_ca(node, ROOT.sign(issuing).pem, issuing.key_pem)
+    parent = await import_ca(node, reissued.sign(reissued, domain="a.example.com").pem)
+    await node.ask("patch", "pki/issuer/default", {"manual_chain": ["self", parent.removeprefix("issuer/")]})
+    await assert_only_permitted_names_are_issued(node)
