@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection, Hashable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
@@ -37,6 +37,7 @@ from holdfast.storage.view import View
 T = TypeVar("T")
 
 _COUNTED_AT_ONCE = 50
+_COMPARED_AT_ONCE = 100
 
 _RECENT_READS_MAX = 64
 """The number of reads among which the cause of an error is looked for."""
@@ -434,6 +435,32 @@ class Transaction:
             if not page:
                 return count
             count, after = count + len(page), page[-1][0]
+            await asyncio.sleep(0)
+
+    async def scan_differing(self, path: str, other: Transaction | None) -> AsyncIterator[str]:
+        """Yield the paths of the committed records below a path, unless another state has the same ciphertext.
+
+        They are in storage order. Equal records and their names are not decrypted. Nothing becomes a precondition.
+        """
+        self._listed = True
+        parent = self._barrier.physical(path)
+        compared = None if other is None else other._reader  # noqa: SLF001 - a transaction too
+        after = b""
+        while page := await self._reader.children(parent, after, _COMPARED_AT_ONCE):
+            keys = [parent + segment for segment, _, _ in page]
+            values = await self._reader.values(keys)
+            others: Sequence[bytes | None] = [None] * len(keys) if compared is None else await compared.values(keys)
+            for (segment, has_record, has_children), value, other_value in zip(page, values, others, strict=True):
+                differs = has_record and value != other_value
+                if not (differs or has_children):
+                    continue
+                [name] = self._barrier.open_segments(parent, [segment])
+                if differs:
+                    yield f"{path}/{name}"
+                if has_children:
+                    async for below in self.scan_differing(f"{path}/{name}", other):
+                        yield below
+            after = page[-1][0]
             await asyncio.sleep(0)
 
     @property

@@ -48,11 +48,13 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
+from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.needs import BOTOCORE, Need
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, Format, unmasked
+from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 
 _REJECTED = "the AWS identity could not be verified, or the role does not accept it"
@@ -118,6 +120,13 @@ _EFFECTS = (
     ),
 )
 
+_TAG_KEYS = EmbeddedSecrets[Role](
+    folder="roles/",
+    api_folder="role/",
+    decode=lambda record: decoded(Role, record),
+    differ=lambda serving, other: bool(serving.role_tag) and serving.tag_key != other.tag_key,
+)
+
 
 class AwsMethod:
     """The `aws` auth method."""
@@ -129,6 +138,7 @@ class AwsMethod:
     attention = (ROTATION.attention(),)
     pending_deletions = ROTATION.pending_deletions()
     external_state = ROTATION.external_state("access_key", "secret_key")
+    merge_rules = (_TAG_KEYS.to_rule(),)
     period_s = 60.0
 
     def __init__(self) -> None:

@@ -12,16 +12,22 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 
+from msgspec import UNSET, UnsetType
+
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.generation import Generate
 from holdfast.core.plugin.names import paced, scan
+from holdfast.storage.feature_level import FeatureLevel
 
 Records = Mapping[str, bytes | None]
 """Records by their path in a mount. None is an explicit deletion."""
 
 LOCAL = "~local/"
 """Begins the paths of a mount's `local_storage`."""
+
+COMPARED = "~compared"
+"""Where a changed object may keep the serving record as it was compared. It is not a path of the mount."""
 
 
 class Step(enum.StrEnum):
@@ -63,6 +69,8 @@ class MergeContext:
     forked: datetime
     """The time of the promotion or the restore. The other history knows nothing that the serving one created since."""
     after_restore: bool
+    synced: datetime | None = None
+    """Until when the promoted cluster received the object's mount. None if it never did, and after a restore."""
     permitted: Collection[Step] = ()
     completed: Collection[Step] = ()
     """The steps of earlier runs. They are not repeated, even if their effect was undone since."""
@@ -89,6 +97,27 @@ class Merge(Histories):
             return False
         self.proposed.append((step, detail))
         return step in self.context.permitted
+
+    def is_from_before_fork(self, created: datetime | UnsetType) -> bool:
+        """Return whether the other history is known to have had a serving key with this creation time."""
+        return created is not UNSET and created < self.context.forked
+
+    def was_replaced(self, serving: datetime | UnsetType, other: datetime | UnsetType) -> bool:
+        """Return whether the other history is known to have replaced the serving key, given both creation times."""
+        return serving is not UNSET and other is not UNSET and serving < min(other, self.context.forked)
+
+    def may_have_been_deleted(self, created: datetime | UnsetType) -> bool:
+        """Return whether the serving history may have had a key that it lacks, and that has this creation time."""
+        synced = self.context.synced
+        return synced is not None and (created is UNSET or created < synced)
+
+    def propose_destruction(self, created: datetime | UnsetType) -> bool:
+        """Propose an unsent deletion that has only a name, given the creation time of the serving key."""
+        if self.is_from_before_fork(created):
+            return self.propose(Step.RETIRE, "it was deleted, which destroys its key")
+        return self.propose(
+            Step.MANUAL, "it was deleted, but the primary's key may be another: if not, delete it there"
+        )
 
     def report_deleted_by_serving(self) -> None:
         """Report that nothing is merged, because the serving history deleted the object."""
@@ -125,6 +154,8 @@ class MergeRule:
     """The folders whose records may take several batches. They are added before the others, and deleted after them."""
     protects: Callable[[Histories, str], Awaitable[bool]] | None = None
     """Returns whether a record that the rule does not own must not be copied either."""
+    copies_unprotected: bool = False
+    """Whether `unsent apply` copies even the owned records, unless `protects` objects."""
     retires_unforced: bool = False
     """Whether `Step.RETIRE` cannot undo a change of the serving history."""
     after_failover: bool = True
@@ -133,6 +164,11 @@ class MergeRule:
     def owns(self, path: str) -> bool:
         """Return whether a record is among `owned`."""
         return any(path.startswith(owned) if owned.endswith("/") else path == owned for owned in self.owned)
+
+
+async def creation_time(view: StorageView, now: datetime) -> datetime | UnsetType:
+    """Return the `created` of a new key without an ID. It is stored from feature level 6."""
+    return now if await view.feature_level() >= FeatureLevel.V0_7 else UNSET
 
 
 def split_by_name(api_folder: str, *folders: str) -> Split:

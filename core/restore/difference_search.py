@@ -7,15 +7,17 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
 
 import msgspec
 
 from holdfast.core.merge.draft import Draft
 from holdfast.core.merge.planning import plan_merge
+from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import records
 from holdfast.core.plugin.merging import ChangedObject, Histories, MergeRule, Step
-from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_repair import listing_context
 from holdfast.core.restore.differences import (
@@ -29,7 +31,7 @@ from holdfast.core.restore.differences import (
     rules_of,
 )
 from holdfast.core.restore.records import PREFIX, Declarations, MountRef
-from holdfast.core.tokens import entries, store
+from holdfast.core.tokens import entries, revoked_prefixes, store
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 
@@ -49,6 +51,19 @@ class State:
     def draft(self, mount: MountRef) -> Draft:
         """Return the records of a mount."""
         return Draft(self.begin, self.prefix_of(mount))
+
+    async def scan_differing(self, mount: MountRef, rule: MergeRule, other: State | None) -> AsyncIterator[str]:
+        """Yield the paths of a rule's records that another state may lack, in storage order."""
+        if self.prefix_of(mount) is None:
+            return
+        compared = other.begin() if other is not None and other.prefix_of(mount) else None
+        for owned in rule.owned:
+            if not owned.endswith("/"):
+                yield owned
+                continue
+            folder = self.draft(mount).locate(owned)
+            async for path in self.begin().scan_differing(folder.removesuffix("/"), compared):
+                yield owned + path.removeprefix(folder)
 
 
 @dataclass(kw_only=True, repr=False)
@@ -135,19 +150,30 @@ class DifferenceSearch:
         return bool(plan.remaining)
 
     async def _read_changes(self, mount: MountRef, rule: MergeRule) -> dict[str, bytes | None]:
-        """Return the replaced state's value of each record that differs."""
-        paths = {path for state in (self.replaced, self.snapshot) async for path in _scan(state.draft(mount), rule)}
+        """Return the replaced state's value of each record that differs.
+
+        Writes wait meanwhile. The snapshot is read in storage order, because any other read may load a whole block.
+        """
+        compared = None if await self._has_ended_many_tokens(mount) else self.replaced
+        paths = [path async for path in self.snapshot.scan_differing(mount, rule, compared)]
+        in_snapshot = set(paths)
+        later = self.replaced.scan_differing(mount, rule, self.snapshot)
+        paths += [path async for path in later if path not in in_snapshot]
         changes: dict[str, bytes | None] = {}
         size = 0
-        async for path in paced(sorted(paths)):
+        async for path in paced(paths):
             with self.tolerating_errors():
                 replaced = await self._read(self.replaced, mount, path)
-                restored = await self._read(self.snapshot, mount, path)
+                restored = await self._read(self.snapshot, mount, path) if path in in_snapshot else None
                 full_path = f"{mount.prefix}/{path}"
                 returns = replaced is None and restored is not None and self._dropped.includes(full_path, restored)
                 if replaced != restored and not returns:
                     changes[path] = replaced
                     size += len(path) + len(replaced or b"")
+                    if mount.type == TOKEN_STORE and replaced is None:
+                        children = [child async for child in self._children(mount, path) if child not in in_snapshot]
+                        in_snapshot.update(children)
+                        paths += children  # this loop reaches them too
                 if restored is not None:
                     self._dropped.discard(full_path, restored)
                 elif replaced is not None:
@@ -156,6 +182,24 @@ class DifferenceSearch:
                 raise FailedPrecondition("too much has changed since the snapshot")
         return changes
 
+    async def _has_ended_many_tokens(self, mount: MountRef) -> bool:
+        """Return whether a prefix or an auth method may have ended tokens whose records are unchanged."""
+        if mount.type != TOKEN_STORE:
+            return False
+        if (await revoked_prefixes.load(self.replaced.draft(mount).view)).prefixes:
+            return True
+        return self._has_removed_method
+
+    @cached_property
+    def _has_removed_method(self) -> bool:
+        removed = self.snapshot.mounts.keys() - self.replaced.mounts.keys()
+        return any(self.snapshot.mounts[prefix].kind is Kind.AUTH for prefix in removed)
+
+    async def _children(self, mount: MountRef, path: str) -> AsyncIterator[str]:
+        """Yield the paths of a revoked token's children that still await their deletion."""
+        async for child in scan(self.replaced.draft(mount).view, f"child/{path.removeprefix('id/')}"):
+            yield f"id/{child}"
+
     async def _read(self, state: State, mount: MountRef, path: str) -> bytes | None:
         """A token counts as deleted once its parent, its prefix or its auth method has ended it."""
         view = state.draft(mount).view
@@ -163,12 +207,3 @@ class DifferenceSearch:
         if record is None or mount.type != TOKEN_STORE:
             return record
         return b"" if await store.is_valid(view, entries.decode(record), self.now, state.uuids) else None
-
-
-async def _scan(draft: Draft, rule: MergeRule) -> AsyncIterator[str]:
-    for owned in rule.owned:
-        if owned.endswith("/"):
-            async for name in scan_tree(draft.view, owned):
-                yield owned + name
-        else:
-            yield owned

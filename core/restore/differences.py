@@ -15,6 +15,7 @@ from datetime import datetime
 
 import msgspec
 
+from holdfast.core.identity.mfa.merging import MFA_KEYS
 from holdfast.core.identity.oidc.merging import NAMED_KEYS
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, find_mount_table
@@ -32,7 +33,7 @@ DROPPED_PATH = "local/restore-dropped"
 
 TOKEN_STORE = "core/tokens"  # noqa: S105  (a type, not a token)
 _IDENTITY_STORE = "core/identity"
-_CORE_RULES = {TOKEN_STORE: (TOKENS,), _IDENTITY_STORE: (NAMED_KEYS,)}
+_CORE_RULES = {TOKEN_STORE: (TOKENS,), _IDENTITY_STORE: (NAMED_KEYS, MFA_KEYS)}
 
 _PART_BYTES = 512 * 1024
 _DIGEST_BYTES = 8

@@ -16,6 +16,7 @@ from holdfast.core.plugin import (
     MALFORMED,
     Boolean,
     Duration,
+    FeatureLevel,
     HandlerContext,
     Integer,
     Operation,
@@ -28,8 +29,9 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
-from holdfast.core.plugin.merging import unversioned_keys
+from holdfast.core.plugin.merging import creation_time
 from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
+from holdfast.engines.totp.merging import MERGE_RULES
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 QR_PIXELS_MAX = 2000
@@ -51,6 +53,7 @@ _CREATE = {
     "algorithm": Text("The hash algorithm: SHA1 (the default), SHA256 or SHA512.", bytes_max=16),
     "digits": Integer("The number of digits in a code: 6 or 8.", default=6),
     "skew": Integer("How many periods before and after the current one are accepted: 0 or 1.", maximum=1, default=1),
+    "enabled": Boolean("Whether the key can be used. By itself, it changes an existing key. Needs feature level 6."),
 }
 _CHECK = {"code": Text("The code to validate.", bytes_max=32, required=True, secret=True)}
 
@@ -70,7 +73,8 @@ class _Keys(Folder[Key]):
     def to_response(self, name: str, record: Key) -> dict[str, Any]:  # noqa: ARG002
         """Return the key's settings, without the secret."""
         names = ("account_name", "algorithm", "digits", "issuer")
-        return {**{name: getattr(record, name) for name in names}, "period": record.period_s}
+        state = {} if record.enabled is msgspec.UNSET else {"enabled": record.enabled}
+        return {**{name: getattr(record, name) for name in names}, "period": record.period_s, **state}
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a key, if it exists, and its record of used codes."""
@@ -85,7 +89,7 @@ class TotpEngine:
     """The TOTP secrets engine. All state is in the storage view."""
 
     type = "totp"
-    merge_rules = (unversioned_keys("keys/", "keys/"),)
+    merge_rules = MERGE_RULES
     help = "Time-based one-time passwords (TOTP): generates codes for other services, or validates codes for your own."
     presentation = EnginePresentation(response_fields=(*masked("code url barcode"), *unmasked("valid")))
     sole_routes = ("code/{name}", "keys", "keys/{name}")
@@ -117,6 +121,12 @@ class TotpEngine:
     async def create(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate or import a key, replacing any key with the same name."""
         data = ctx.data
+        enabled = msgspec.UNSET if data["enabled"] is None else data["enabled"]
+        if enabled is not msgspec.UNSET:
+            (await view.feature_level()).require(FeatureLevel.V0_7, "Enabling or disabling a TOTP key")
+            if not (data["generate"] or data["url"] or data["key"]):
+                _KEYS.save(ctx, view, msgspec.structs.replace(await _KEYS.load(ctx, view), enabled=enabled))
+                return Response()
         if data["generate"]:
             if data["url"] or data["key"]:
                 raise InvalidArgument("generate cannot be combined with key or url", field="key")
@@ -127,7 +137,7 @@ class TotpEngine:
             secret = secret_of(data["key"], "url")
         else:
             secret = secret_of(data["key"], "key")
-        key = _key(data, secret)
+        key = msgspec.structs.replace(_key(data, secret), created=await creation_time(view, ctx.now), enabled=enabled)
         await _retire_used_codes(ctx, view)
         _KEYS.save(ctx, view, key)
         if not (data["generate"] and data["exported"]):
@@ -136,12 +146,12 @@ class TotpEngine:
 
     async def code(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate the current code."""
-        key = await _KEYS.load(ctx, view)
+        key = await _load_enabled(ctx, view)
         return Response(data={"code": key.code(key.period_at(ctx.now))})
 
     async def check(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Validate a code. Each code is accepted only once across all nodes."""
-        key = await _KEYS.load(ctx, view)
+        key = await _load_enabled(ctx, view)
         code = "".join(ctx.data["code"].split())
         period = key.period_of(code, ctx.now)
         if period is None:
@@ -153,6 +163,13 @@ class TotpEngine:
         recent = [used_period for used_period in used if used_period >= key.period_at(ctx.now) - key.skew]
         view.put(f"used/{ctx.fields['name']}", msgspec.msgpack.encode([*recent, period]))
         return Response(data={"valid": True})
+
+
+async def _load_enabled(ctx: HandlerContext, view: StorageView) -> Key:
+    key = await _KEYS.load(ctx, view)
+    if key.enabled is False:
+        raise FailedPrecondition("this key is disabled: write enabled=true to keys/<name>")
+    return key
 
 
 def _key(data: Mapping[str, Any], secret: bytes) -> Key:

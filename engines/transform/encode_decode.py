@@ -182,6 +182,10 @@ def _batch_handler(
 
 async def _encode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any]:
     name, transformation, key = await work.by(item)
+    if transformation.decode_only is True:
+        raise InvalidArgument(
+            "this transformation only decodes: use a new one, or set decode_only=false", field="transformation"
+        )
     if transformation.type == TOKENIZATION:
         expires = _expires(work.ctx, item, transformation.max_ttl)
         token = await TokenStore(work.ctx, work.view, name, transformation, key).make(

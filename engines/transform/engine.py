@@ -25,6 +25,7 @@ from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, due_at, first_due
+from holdfast.core.plugin.merging import creation_time
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
@@ -91,7 +92,10 @@ _COMMON: Mapping[str, Field] = {
         refers_to=Reference("role", "role", globs=True),
     )
 }
-_KEYED: Mapping[str, Field] = {"deletion_allowed": Boolean("Allow deleting the transformation and its key.")}
+_KEYED: Mapping[str, Field] = {
+    "deletion_allowed": Boolean("Allow deleting the transformation and its key."),
+    "decode_only": Boolean("Reject encoding, as after an adoption by `snapshot repair`. Needs feature level 6."),
+}
 _TEMPLATES: Mapping[str, Field] = {
     "template": Text("The name of the template.", default=None, refers_to=Reference("template", "template")),
     "templates": Texts(
@@ -333,7 +337,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
     del response["format"]
     if isinstance(record, Transformation):
         fields = {*_PARAMETERS[record.type], "type"}
-        response = {name: value for name, value in response.items() if name in fields}
+        response = {name: value for name, value in response.items() if name in fields and value is not msgspec.UNSET}
         if record.type != TOKENIZATION:
             response["templates"] = [response.pop("template")]
     return Response(data={name: list(item) if isinstance(item, tuple) else item for name, item in response.items()})
@@ -422,6 +426,8 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     is_forced = await _is_forced(ctx, view)
     name, sent = ctx.fields["name"], _provided_parameters(ctx)
     _check_name(name)
+    if "decode_only" in sent:
+        (await view.feature_level()).require(FeatureLevel.V0_7, "Setting decode_only")
     path = f"transformation/{name}"
     before = await find(view, path, Transformation)
     kind = sent.get("type") or (before.type if before else "")
@@ -443,6 +449,8 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
             raise InvalidArgument("a transformation must have exactly one template", field="templates")
         sent["template"] = listed[0]
     sent = {field: value for field, value in sent.items() if field in _PARAMETERS[kind] and field != "stores"}
+    if before is None and kind != MASKING:
+        sent["created"] = await creation_time(view, ctx.now)
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         template = await template_of(view, after.template)

@@ -26,7 +26,7 @@ from holdfast.core.plugin.merging import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
-from holdfast.engines.transform import tokens
+from holdfast.engines.transform import safeguards, tokens
 from holdfast.engines.transform.records import MASKING, TOKENIZATION, Alphabet, Template, Transformation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition
 
@@ -61,19 +61,37 @@ async def _merge(merge: Merge) -> None:
         merge.report_deleted_by_serving()
     elif serving is None:
         if merge.propose(Step.ADOPT, "the transformation was created"):
-            await _add(merge, merge.name, other, other_key)
+            is_limited = merge.context.after_restore and other.type != MASKING
+            await _add(merge, merge.name, replace(other, decode_only=True) if is_limited else other, other_key)
     elif other_key == await merge.serving.get(f"key/{merge.name}"):
         await _merge_tokens(merge)
         settings = {name: getattr(other, name) for name in _SETTINGS}
+        if other.decode_only is True:
+            settings["decode_only"] = True
         configured = other if other.type == MASKING == serving.type else replace(serving, **settings)
         if configured != serving and merge.propose(Step.CONFIGURE, "the primary's settings differ, and may be newer"):
             save(merge.serving, path, configured)
         elif serving.allowed_roles and not other.allowed_roles and merge.propose(Step.RETIRE, "it was disabled"):
             save(merge.serving, path, replace(serving, allowed_roles=()))
-    elif merge.propose(Step.RECOVER, "each history has its own key with this name"):
+    else:
+        await _merge_namesake(merge, serving, other, other_key)
+
+
+async def _merge_namesake(
+    merge: Merge, serving: Transformation, other: Transformation, other_key: bytes | None
+) -> None:
+    if (
+        merge.was_replaced(serving.created, other.created)
+        and serving.allowed_roles
+        and merge.propose(Step.RETIRE, "the transformation was deleted, and created again")
+    ):
+        save(merge.serving, f"transformation/{merge.name}", replace(serving, allowed_roles=()))
+    if merge.propose(Step.RECOVER, "each history has its own key with this name"):
         disabled = replace(
             other,
             allowed_roles=(),
+            created=merge.context.now,
+            decode_only=True if serving.decode_only is True else other.decode_only,
             deletion_allowed=serving.deletion_allowed and other.deletion_allowed,
             max_ttl=min(filter(None, (serving.max_ttl, other.max_ttl)), default=0),
         )
@@ -83,9 +101,13 @@ async def _merge(merge: Merge) -> None:
 def _repeat_deletion(merge: Merge, serving: Transformation) -> None:
     path = f"transformation/{merge.name}"
     if merge.context.after_restore:
-        if serving.allowed_roles and merge.propose(Step.RETIRE, "the transformation was deleted"):
+        is_restored = serving.created is msgspec.UNSET or merge.is_from_before_fork(serving.created)
+        if is_restored and serving.allowed_roles and merge.propose(Step.RETIRE, "the transformation was deleted"):
             save(merge.serving, path, replace(serving, allowed_roles=()))
-    elif merge.propose(Step.RETIRE, "it was deleted, which destroys the key that the primary has under this name"):
+    elif serving.type == MASKING:
+        if merge.propose(Step.RETIRE, "the transformation was deleted"):
+            merge.serving.delete(path)
+    elif merge.propose_destruction(serving.created):
         merge.serving.delete(path)
         merge.serving.delete(f"key/{merge.name}")
         if serving.type == TOKENIZATION:
@@ -159,10 +181,19 @@ async def _is_index(_histories: Histories, path: str) -> bool:
     return path.startswith((*_BULK, "gone/"))
 
 
+def _format_rule(kind: str) -> MergeRule:
+    rule = unversioned_keys(f"{kind}/", f"{kind}/")
+
+    async def merge_unless_used(merge: Merge) -> None:
+        if merge.is_deleted(merge.name) and await merge.serving.get(merge.name):
+            await safeguards.check_unused(merge.serving, merge.name)
+        await rule.merge(merge)
+
+    return replace_fields(rule, kind=kind, merge=merge_unless_used, after_restore=False)
+
+
 MERGE_RULES = (
     MergeRule(kind="key", owned=_FOLDERS, bulk=_BULK, split=_split, merge=_merge, protects=_is_index),
-    *(
-        replace_fields(unversioned_keys(f"{kind}/", f"{kind}/"), kind=kind, after_restore=False)
-        for kind in ("alphabet", "template")
-    ),
+    _format_rule("alphabet"),
+    _format_rule("template"),
 )

@@ -14,6 +14,7 @@ due/...                  the index of token expiration times
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from string import ascii_lowercase, ascii_uppercase, digits
 
 import msgspec
@@ -59,6 +60,9 @@ class Transformation(msgspec.Struct, frozen=True, kw_only=True):
     mapping_mode: str = "default"
     convergent: bool = False
     max_ttl: int = 0
+    created: datetime | msgspec.UnsetType = msgspec.UNSET
+    """Tells keys with one name apart after a failover. It is stored from feature level 6, like `decode_only`."""
+    decode_only: bool | msgspec.UnsetType = msgspec.UNSET
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True):

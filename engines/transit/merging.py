@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Collection
 from typing import Any, NamedTuple
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.common.number_ranges import format_ranges
@@ -72,7 +73,7 @@ async def _merge(merge: Merge) -> None:
         elif namesakes:
             namesake = next(iter(namesakes.values()))
             await _recover(merge, namesake.key, other.key, available, "each history has its own key with this name")
-        elif _has_deleted_material(merge, other.key):  # no shared version is left to tell
+        elif _may_have_been_deleted(merge, other.key):
             await _recover(merge, other.key, other.key, available, "the serving history may have deleted this key")
         else:
             await _adopt_key(merge, other)
@@ -86,6 +87,13 @@ def _was_destroyed(merge: Merge, key: Key, other: _Stored | None) -> bool:
         is_shared = key.versions[min(key.versions)].created < merge.context.forked
         return is_shared and any(merge.is_deleted(folder + merge.name) for folder in (_LIVE, _DELETED))
     return _has_deleted_material(merge, key)
+
+
+def _may_have_been_deleted(merge: Merge, other: Key) -> bool:
+    """Return whether the serving history may have had a key, although no shared material is left to tell."""
+    if other.in_hsm:
+        return merge.may_have_been_deleted(other.versions[1].created if 1 in other.versions else UNSET)
+    return _has_deleted_material(merge, other)
 
 
 def _has_deleted_material(merge: Merge, key: Key) -> bool:
@@ -276,7 +284,7 @@ class _KeyMerge:
 
 async def _recover(merge: Merge, serving: Key, other: Key, numbers: Collection[int], detail: str) -> None:
     """Store the other key under the operator's name, disabled and with the stricter restrictions of both."""
-    is_same_key = serving.id == other.id
+    is_same_key = serving is not other and serving.id == other.id
     if other.in_hsm and is_same_key:  # deleting either of two keys with one label would destroy both
         objects = (
             version.hsm.hex() for number, version in other.versions.items() if version != serving.versions.get(number)

@@ -66,6 +66,9 @@ async def _carry_totp_key(area: Area, name: str, path: str) -> None:
             area.changed("delete", "TOTP key", path)
             await area.delete(path)
         return
+    if key.get("enabled") is False:
+        area.add(Severity.FAILED, "TOTP key", path, "Vault cannot disable a TOTP key: enable or delete it")
+        return
     wanted = {field: key[stored] for field, stored in _TOTP_SETTINGS.items()}
     secret = base64.b32encode(key["secret"]).decode()
     hidden = {"key": secret.rstrip("="), "skew": key["skew"]}

@@ -7,6 +7,8 @@ from typing import Any
 
 from support.core_node import CoreNode
 
+from holdfast.auth.approle import ApproleMethod
+from holdfast.auth.aws.engine import AwsMethod
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
@@ -33,14 +35,16 @@ def create_engines() -> list[Any]:
 class Failover:
     """An old primary, `london`, and the cluster that `promote` creates from its state, `paris`."""
 
-    def __init__(self, london: CoreNode) -> None:
+    def __init__(self, london: CoreNode, *engines: Any) -> None:
         self.london = london
         self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
-        self.paris = CoreNode(keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=create_engines())
+        self.paris = CoreNode(
+            keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=[*create_engines(), *engines], methods=[AwsMethod()]
+        )
 
     @classmethod
-    async def start(cls) -> Failover:
-        return cls(await CoreNode(engines=create_engines()).bootstrap())
+    async def start(cls, *engines: Any) -> Failover:
+        return cls(await CoreNode(engines=[*create_engines(), *engines], methods=[AwsMethod()]).bootstrap(), *engines)
 
     async def promote(self, *, without: tuple[bytes, ...] = ()) -> None:
         """Every record of paris gets a later revision, as after the re-encryption that follows a promotion."""
@@ -78,7 +82,9 @@ class Failover:
             commit=self.commit,
             now=self.paris.runtime.now,
             random_bytes=secrets.token_bytes,
-            plugins=Declarations({engine.type: engine for engine in create_engines()}, {}),
+            plugins=Declarations(
+                {engine.type: engine for engine in self.paris.engines}, {"approle": ApproleMethod(), "aws": AwsMethod()}
+            ),
         )
 
     async def listed(self) -> dict[str, str]:

@@ -6,8 +6,9 @@ CORRECTIONS = (
     Correction(
         area="unsent keys",
         change="`unsent list` shows each key, issuer and certificate revocation as its own change. `unsent apply` adds"
-        " new versions and revocations without `-force`, and no flag overwrites key material",
-        action="Recover a colliding key with `-recover-as`",
+        " new versions and revocations without `-force`, and no flag overwrites key material. A change that could"
+        " destroy or revive a key or a generated secret of the new primary is blocked",
+        action="Recover a colliding key with `-recover-as`, and repeat other blocked changes at the primary",
         reason="safety",
         check="your failover procedure",
     ),

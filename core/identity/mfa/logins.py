@@ -307,7 +307,7 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
         raise PermissionDenied(
             "permission denied: you are already enrolled: provide a code for your existing MFA method"
         )
-    return Response(data=await enroll(view, method, entity, ctx.random_bytes))
+    return Response(data=await enroll(view, method, entity, ctx))
 
 
 def mfa_mounts() -> Sequence[SystemMount]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -29,6 +29,7 @@ from holdfast.core.plugin import (
     legacy_markers,
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
+from holdfast.core.plugin.merging import creation_time
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -279,22 +280,21 @@ async def _generate_for(ctx: HandlerContext, tree: StorageView, entity_id: str) 
     if await factors.load(view, entity.id, method.id) is not None:
         message = f'Entity already has a secret for MFA method "{method.name}"'  # Vault's wording
         return Response(warnings=(f"{message}: delete it first (admin-destroy), then generate a new one",))
-    return Response(data=await enroll(view, method, entity, ctx.random_bytes))
+    return Response(data=await enroll(view, method, entity, ctx))
 
 
-async def enroll(
-    view: StorageView, method: Method, entity: Entity, random_bytes: Callable[[int], bytes]
-) -> dict[str, str]:
+async def enroll(view: StorageView, method: Method, entity: Entity, ctx: HandlerContext) -> dict[str, str]:
     """Generate and store an entity's TOTP secret, and return the data for its authenticator app."""
     account = entity.aliases[0].name if entity.aliases else entity.name
     key = Key(
-        secret=random_bytes(method.key_size),
+        secret=ctx.random_bytes(method.key_size),
         issuer=method.issuer,
         account_name="".join(item for item in account if item.isprintable() and item != ":") or entity.id,
         algorithm=method.algorithm,
         digits=method.digits,
         period_s=method.period_s,
         skew=method.skew,
+        created=await creation_time(view, ctx.now),
     )
     factors.put(view, entity.id, method.id, Factor(key=key))
     await legacy_markers.mark_mfa_secret(view, entity.id)

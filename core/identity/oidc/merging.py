@@ -12,19 +12,18 @@ import msgspec
 from msgspec.structs import replace
 
 from holdfast.core.identity.oidc import signing
-from holdfast.core.identity.oidc.records import Key, SigningKey, decode
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.identity.oidc.records import DEFAULT, Client, Key, SigningKey, decode
+from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.proto.errors import AlreadyExists
 
 _FOLDER = "oidc/key/"
-_RESTORED = "restored-key"
-"""Where a changed object has the serving record as it was compared. It is not a path of the store."""
-
 _SETTINGS = ("rotation_s", "verification_s", "allowed")
 
 
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
     for path, record in histories.changed.items():
-        records = {path: record, _RESTORED: await histories.serving.get(path)}
+        records = {path: record, COMPARED: await histories.serving.get(path)}
         yield ChangedObject(name=path, path=path, records=records)
 
 
@@ -36,6 +35,9 @@ async def _merge(merge: Merge) -> None:
         key = key and await _repeat_deletion(merge, key)
     elif key is not None:
         key = await _merge_pairs(merge, key, decode(record, Key))
+    elif _may_have_been_deleted(merge, decode(record, Key)):
+        await _recover(merge, decode(record, Key))
+        return
     elif merge.propose(Step.ADOPT, "the key was created"):
         key = decode(record, Key)
         if merge.context.after_restore:
@@ -46,15 +48,32 @@ async def _merge(merge: Merge) -> None:
         merge.serving.put(merge.name, msgspec.msgpack.encode(key))
 
 
+def _may_have_been_deleted(merge: Merge, other: Key) -> bool:
+    """Only a key that was never rotated shows when it was created."""
+    created = msgspec.UNSET if other.past else other.rotated
+    return merge.name != _FOLDER + DEFAULT and merge.may_have_been_deleted(created)
+
+
+async def _recover(merge: Merge, other: Key) -> None:
+    if not merge.propose(Step.RECOVER, "the primary may have deleted this key"):
+        return
+    path = _FOLDER + merge.context.new_name
+    if await merge.serving.get(path) is not None:
+        raise AlreadyExists("a key already has the new name: choose another one")
+    merge.serving.put(path, msgspec.msgpack.encode(replace(other, allowed=())))
+
+
 async def _repeat_deletion(merge: Merge, key: Key) -> Key | None:
+    if not merge.context.after_restore:
+        return None if merge.propose_destruction(key.rotated) else key
     if not merge.propose(Step.RETIRE, "the key was deleted"):
         return key
-    return replace(await _withdraw(merge, key, _ids(key)), allowed=()) if merge.context.after_restore else None
+    return replace(await _withdraw(merge, key, _ids(key)), allowed=())
 
 
 async def _merge_pairs(merge: Merge, key: Key, other: Key) -> Key:
     """Pairs are in the order of their use, so one that a history lacks before a common pair was retired there."""
-    restored = merge.changed[_RESTORED]
+    restored = merge.changed[COMPARED]
     base = decode(restored, Key) if restored and merge.context.after_restore else key
     ours = _ids(base)
     theirs = _ids(other)
@@ -110,3 +129,11 @@ async def _with_fresh_pairs(merge: Merge, key: Key) -> Key:
 
 
 NAMED_KEYS = MergeRule(kind="key", owned=(_FOLDER,), split=_split, merge=_merge)
+CLIENTS = EmbeddedSecrets[Client](
+    folder="oidc/client/",
+    api_folder="oidc/client/",
+    decode=lambda record: decode(record, Client),
+    differ=lambda serving, other: serving.id != other.id,
+    id_path=lambda client: f"oidc/client-id/{client.id}",
+    indexes=("oidc/client-id/",),
+).to_rule()

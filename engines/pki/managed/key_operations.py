@@ -75,6 +75,10 @@ async def use(hsm: Hsm, ctx: HandlerContext, view: StorageView) -> Response:
     number, version = await store.load_version(view, managed, data["version"])
     certificate = parse_certificate(version.certificate)
     _attributes(version).check(operation, ctx.now)
+    if version.is_adopted and operation in (SIGN, ENCRYPT, WRAP):
+        raise FailedPrecondition(
+            "this version was adopted after a restore, so it only decrypts and verifies: create a new version"
+        )
     if operation not in _operations(certificate):
         raise FailedPrecondition(f"the certificate's key usage does not allow the operation {operation}")
     jose.check_algorithm(kind_of(version), operation, data["algorithm"])

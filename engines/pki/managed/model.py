@@ -95,6 +95,8 @@ class Version(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     tags: dict[str, str] = {}
     content_type: str = ""
     is_issued: bool = False
+    is_adopted: bool = False
+    """Whether the repair of a restore added it, so that its key only decrypts and verifies."""
 
     def pinned(self, policy: Policy) -> Version:
         """Return the version with the policy's format and export rule, unless it has its own."""
@@ -185,7 +187,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def asks_for_current_key(self) -> bool:
         """Whether the policy reuses keys, and the current key has the policy's type and size."""
-        if not (self.latest and self.policy.reuse_key):
+        if not (self.latest and self.policy.reuse_key) or self.current.is_adopted:
             return False
         key_type, bits = keys.type_and_bits(parse_certificate(self.current.certificate).public_key())
         bits = min(bits, BITS_MAX)  # an imported key may be larger than any policy's

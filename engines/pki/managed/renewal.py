@@ -103,7 +103,7 @@ async def _renew(
             reused = await store.key_of(view, before, before.latest) if before.reuses_key else None
             private, exportable = reused or await new_key(ctx, policy), reused is None or current.exportable
             version = await issue_version(ctx, view, managed, private, current.tags)
-        if version.not_after <= current.not_after and not _is_from_future(before, context.now):
+        if version.not_after <= current.not_after and not (current.is_adopted or _is_from_future(before, context.now)):
             # Nobody receives this certificate, so hourly retries must not fill the mount with them.
             view.delete(f"certs/{serial_key(parse_certificate(version.certificate).serial_number)}")
             if version.hsm and version.hsm not in before.hsm_keys:

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 from holdfast.engines.pki import records
@@ -148,6 +149,8 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
     entry = other_index.issuers.get(issuer_id)
     if other is None or entry is None:
         return index
+    if Step.RECOVER in merge.context.completed:  # its name and settings are now the operator's
+        return index
     if serving_id := _find_equal(index.issuers, entry):
         await _merge_settings(merge, serving_id, other)
         return replace(index, issuers=_renamed(merge, index.issuers, serving_id, entry))
@@ -158,6 +161,12 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
         _, namesake = await records.resolve_issuer(merge.serving, entry.name)
         entry = replace(entry, name=merge.context.new_name)
         other = _not_issuing(replace(other, usage=_common_usage(namesake, other)))
+    elif _may_have_been_deleted(merge, other):
+        if not merge.propose(Step.RECOVER, "the primary may have deleted this issuer"):
+            return index
+        check_name(merge.context.new_name, index.issuers, "recover_as")
+        entry = replace(entry, name=merge.context.new_name)
+        other = _not_issuing(other)
     elif not merge.propose(Step.ADOPT, "the issuer was created"):
         return index
     elif merge.context.after_restore:
@@ -167,6 +176,13 @@ async def _merge_issuer(merge: Merge, index: Index, other_index: Index, issuer_i
     records.save(merge.serving, merge.name, replace(other, key_id=key_id))
     default = index.issuer or (issuer_id if other_index.issuer == issuer_id else "")
     return replace(index, issuers=index.issuers | {issuer_id: replace(entry, key_id=key_id)}, issuer=default)
+
+
+def _may_have_been_deleted(merge: Merge, other: Issuer) -> bool:
+    """An issuer is new if its key is, or its certificate."""
+    if merge.changed.get(_KEYS + other.key_id):
+        return False
+    return merge.may_have_been_deleted(parse_certificate(other.certificate).not_valid_before_utc)
 
 
 def _common_usage(issuer: Issuer, other: Issuer) -> tuple[str, ...]:

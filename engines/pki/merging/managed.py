@@ -49,10 +49,21 @@ async def _merge(merge: Merge) -> None:
         merge.report_deleted_by_serving()
     elif serving is not None:
         await _recover(merge, serving, other, "each history has its own certificate with this name")
+    elif other.hsm_keys and merge.may_have_been_deleted((await _versions(merge.other, other))[1].created):
+        await _recover(merge, other, other, "the primary may have deleted this certificate")
     elif merge.propose(Step.ADOPT, "the certificate was created"):
         await _copy_keys(merge, other, other, (0, *other.numbers))
         await _add_withheld_keys(merge, other.id, other.id)
-        await store.save(merge.serving, merge.name, None, replace(other, versions=await _versions(merge.other, other)))
+        adopted = _with_adopted(merge, other, await _versions(merge.other, other))
+        await store.save(merge.serving, merge.name, None, adopted)
+
+
+def _with_adopted(merge: Merge, managed: ManagedCertificate, versions: dict[int, Version]) -> ManagedCertificate:
+    """Add versions. After a restore they only decrypt and verify, and a renewal is due at once."""
+    if merge.context.after_restore and versions:
+        versions = {number: replace(version, is_adopted=True) for number, version in versions.items()}
+        managed = replace(managed, again_at=merge.context.now)
+    return replace(managed, versions=managed.versions | versions)
 
 
 async def _merge_withheld_keys(merge: Merge) -> None:
@@ -121,7 +132,7 @@ async def _merge_versions(merge: Merge, serving: ManagedCertificate, other: Mana
     later = sorted(theirs.keys() - ours.keys())
     if later and merge.propose(Step.ADOPT, f"version {format_ranges(later)} was created"):
         await _copy_keys(merge, other, serving, later)
-        changes |= {number: theirs[number] for number in later}
+        merged = _with_adopted(merge, merged, {number: theirs[number] for number in later})
         merged = replace(merged, latest=other.latest)
         if other.pending and other.pending.request == _open_request(serving) != _open_request(other):
             merged = replace(merged, pending=other.pending)
@@ -176,14 +187,14 @@ async def _repeat_deletion(merge: Merge, serving: ManagedCertificate, deleted: M
 
 async def _recover(merge: Merge, serving: ManagedCertificate, other: ManagedCertificate, detail: str) -> None:
     in_hsm = bool(other.hsm_keys or (other.pending and other.pending.hsm))
-    if in_hsm and serving.id == other.id:  # purging either of two certificates with one label would destroy both
+    if in_hsm and serving is not other and serving.id == other.id:  # purging one would destroy both, by their label
         merge.propose(Step.MANUAL, f"{detail}: the other key stays in the HSM ({label_of(other.id)})")
         return
     if not merge.propose(Step.RECOVER, detail):
         return
     if await store.find(merge.serving, merge.context.new_name) is not None:
         raise AlreadyExists("a certificate already has the new name: choose another one")
-    ours = await _versions(merge.serving, serving)
+    ours = {} if serving is other else await _versions(merge.serving, serving)
     exportable = serving.policy.exportable and all(version.exportable for version in ours.values())
     versions = {
         number: replace(version, enabled=False, exportable=version.exportable and exportable)

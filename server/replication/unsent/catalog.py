@@ -9,14 +9,15 @@ from dataclasses import replace
 from functools import partial
 
 from holdfast.core.background.garbage_collection import scopes_after
-from holdfast.core.identity.oidc.merging import NAMED_KEYS
+from holdfast.core.identity.mfa.merging import MFA_KEYS
+from holdfast.core.identity.oidc.merging import CLIENTS, NAMED_KEYS
 from holdfast.core.imports.state import IMPORT_PATH, STATE_PATH, Phase, decode_state, import_state
 from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
 from holdfast.core.plugin.merging import MergeContext
-from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.names import paced, scan
 from holdfast.core.restore.records import Declarations, MountRef
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
@@ -24,7 +25,7 @@ from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.server.replication.unsent import credentials, tables
 from holdfast.server.replication.unsent.azure_vault import keep_vault_settings
 from holdfast.server.replication.unsent.change import Change, Plan, plan_records
-from holdfast.server.replication.unsent.merging import MergedArea
+from holdfast.server.replication.unsent.merging import MergedArea, keep_later_passwords
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.secrets import META, RetainedSecret, belongs_to_a_secret
 from holdfast.storage.transaction import Transaction
@@ -188,7 +189,10 @@ class Catalog:
         mount_path = self._mount_path(scope, name)
         kind = self._mounts[uuid][1].kind if uuid in self._mounts else Kind.SECRET
         hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
-        merged = MergedArea(self._retained, area, paths, hooks.merge_rules, self._context)
+        rules = list(hooks.merge_rules)
+        if not self._is_kv(name):
+            rules += [keep_later_passwords(one) for one in hooks.external_state.rotated if one.path.endswith("/")]
+        merged = MergedArea(self._retained, area, paths, rules, self._context)
         yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged.plan_other_records))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_engine, scope, uuid, partial(merged.plan_object, rule, changed))
@@ -196,7 +200,7 @@ class Catalog:
 
     async def _of_identity(self, area: str, scope: Scope, paths: list[str], txn: Transaction) -> AsyncIterator[Change]:
         base = f"{scope.path}identity/"
-        merged = MergedArea(self._retained, area, paths, (NAMED_KEYS,), self._context)
+        merged = MergedArea(self._retained, area, paths, (NAMED_KEYS, CLIENTS, MFA_KEYS), self._context)
         yield self._change(base, "identity", partial(self._plan_in_namespace, scope, merged.plan_other_records))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_in_namespace, scope, partial(merged.plan_object, rule, changed))
@@ -248,8 +252,18 @@ class Catalog:
             had_parent = any(index.startswith(f"{area}/child/") for index in indexes[token_hash])
             found.append(replace(change, orphans=entry.orphan and had_parent))
         if self._retained.value(f"{area}/salt") is not None:  # a salt is deleted only together with its namespace
-            found += self._of_core(area, scope, "token", ["salt"])
+            plan_salt = partial(self._plan_in_namespace, scope, partial(self._plan_token_salt, area))
+            found.append(self._change(f"{scope.path}sys/token/", "system", plan_salt))
         return found
+
+    async def _plan_token_salt(self, area: str, txn: Transaction) -> Plan | None:
+        plan = await self._records(area, ["salt"])(txn)
+        if plan is not None and plan.conflict:
+            async for name in scan(txn, f"{area}/id"):
+                if f"{area}/id/{name}" not in self._retained.entries:
+                    plan.blocked = "the primary has issued tokens with its own salt: the unsent ones cannot be used"
+                    break
+        return plan
 
     def _of_leases(self, area: str, paths: list[str]) -> Iterator[Change]:
         for lease_id in (path.removeprefix("entry/") for path in paths if path.startswith("entry/")):

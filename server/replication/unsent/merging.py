@@ -5,15 +5,20 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
+from typing import Any
 
 import msgspec
 
 from holdfast.core.merge.draft import Draft
 from holdfast.core.merge.planning import plan_merge
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.merging import ChangedObject, Merge, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.external_state import RotatedRecords
+from holdfast.core.plugin.merging import COMPARED, ChangedObject, Merge, MergeContext, MergeRule, Records, Step
 from holdfast.core.plugin.names import paced
+from holdfast.core.plugin.records import decoded
 from holdfast.server.replication.unsent.change import Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.storage.transaction import Transaction
@@ -27,6 +32,17 @@ _REMEDIES = {Step.RECOVER: ": `unsent apply -recover-as=NAME PATH` stores the un
 
 async def _report(problem: str, merge: Merge) -> None:
     merge.propose(Step.MANUAL, problem)
+
+
+def keep_later_passwords(declared: RotatedRecords[Any]) -> MergeRule:
+    """Return the rule that keeps a password which the primary has set after the unsent one."""
+
+    def is_later(serving: Any, other: Any) -> bool:
+        differs = declared.password(serving) != declared.password(other)
+        return differs and declared.rotated_at(serving) > declared.rotated_at(other)
+
+    decode = partial(decoded, declared.record_type)
+    return EmbeddedSecrets(folder=declared.path, api_folder=declared.path, decode=decode, differ=is_later).to_rule()
 
 
 class MergedArea:
@@ -43,6 +59,12 @@ class MergedArea:
 
     async def _decrypt(self) -> Records:
         return {path: self._retained.value(f"{self._area}/{path}") async for path in paced(self._paths)}
+
+    def _synced(self) -> datetime | None:
+        fork = self._retained.fork
+        if self._retained.entries[f"{self._area}/{self._paths[0]}"].key.startswith(fork.gaps):
+            return None
+        return datetime.fromtimestamp(fork.synced_ms / 1000, UTC) if fork.synced_ms else self._context.now
 
     async def split(self, txn: Transaction) -> AsyncIterator[tuple[MergeRule, ChangedObject]]:
         """Yield the objects that the rules merge."""
@@ -62,7 +84,8 @@ class MergedArea:
 
     async def plan_other_records(self, txn: Transaction) -> Plan | None:
         """Plan to copy the records that no rule merges."""
-        paths = [path for path in self._paths if not any(rule.owns(path) for rule in self._rules)]
+        owners = [rule for rule in self._rules if not rule.copies_unprotected]
+        paths = [path for path in self._paths if not any(rule.owns(path) for rule in owners)]
         for protects in (rule.protects for rule in self._rules if rule.protects is not None):
             histories = Draft(lambda: txn, self._area).beside(await self._decrypt())
             paths = [path async for path in paced(paths) if not await protects(histories, path)]
@@ -70,10 +93,12 @@ class MergedArea:
 
     async def plan_object(self, rule: MergeRule, changed: ChangedObject, txn: Transaction) -> Plan | None:
         """Plan the permitted steps of one object. Each other step is a conflict, or blocks it."""
-        digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, sorted(changed.records.items())))).hexdigest()
+        unsent = sorted(item for item in changed.records.items() if item[0] != COMPARED)
+        digest = hashlib.sha256(msgspec.msgpack.encode((changed.name, unsent))).hexdigest()
         markers = {step: f"{self._area}/{_COMPLETED}/{digest[:32]}-{step}" for step in _ONCE}
         context = replace(
             self._context,
+            synced=self._synced(),
             permitted={*self._context.permitted, *([Step.RETIRE] if rule.retires_unforced else [])},
             completed=[step for step, path in markers.items() if await txn.get(path) is not None],
         )

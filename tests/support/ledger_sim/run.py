@@ -6,19 +6,26 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
+from unittest import mock
 
 from support.ledger_sim import steps
+from support.ledger_sim.interruptions import run_command
 from support.ledger_sim.ledger import World
 from support.replication_sim.environment import Violation
 from support.replication_sim.runner import Result, simulate
 from support.restored_sites import REPAIR, read, repair, restore, save
 from support.simulated_sites import DR, Site
 
+from holdfast.core.merge import planning
+
 UNSENT = f"{DR}/unsent"
 
 
 def run_seed(seed: int) -> Result:
-    return simulate(seed, World, _run, "simulate-ledger")
+    with mock.patch.object(
+        planning, "_PAGE_BYTES", 1 if seed % 2 else planning._PAGE_BYTES
+    ):  # merges in several batches
+        return simulate(seed, World, _run, "simulate-ledger")
 
 
 async def _run(world: World) -> None:
@@ -42,9 +49,13 @@ async def _restore(world: World, site: Site) -> Site:
     await world.rng.choice((steps.read_password, steps.rotate_password, steps.reset_leaked_password))(world, site)
     for _ in range(world.rng.choice((1, 1, 2))):
         world.trace.add("the snapshot is restored")
-        await restore(site, snapshot, skip_safety_copy=True)
+        await run_command(world, partial(restore, site, snapshot, skip_safety_copy=True), site)
         world.counts["restores"] += 1
-    if warnings := await repair(site):
+    warnings = await run_command(world, partial(repair, site), site)
+    if any("retry in a minute" in warning for warning in warnings):  # an interrupted rotation may still be running
+        await asyncio.sleep(60)
+        warnings = await repair(site)
+    if warnings:
         raise Violation(f"repair: {warnings}")
     for entry, worked in saved.items():
         if await entry.works(site) != worked:
@@ -56,7 +67,7 @@ async def _restore(world: World, site: Site) -> Site:
     for names in [flags] if world.chance(0.5) else [flags[:1], flags[1:]]:
         ids = [difference["id"] for difference in await _differences(world, site)]
         world.trace.add(f"repair: {names}")
-        await site.write(f"{REPAIR}/apply", ids=ids, **dict.fromkeys(names, True))
+        await run_command(world, partial(site.write, f"{REPAIR}/apply", ids=ids, **dict.fromkeys(names, True)), site)
     for difference in await _differences(world, site):
         if difference["action"] != "recover":
             raise Violation(f"repair: {difference} remains")
@@ -90,9 +101,9 @@ async def _fail_over(world: World, london: Site) -> Site:
     world.counts["failovers"] += 1
     await world.check(paris, told={change["path"] for change in await _unsent(world, london)})
     serving = [entry for entry in await world.working(paris) if world.should_work(entry)]
-    await london.write(UNSENT)
+    await run_command(world, partial(london.write, UNSENT), paris, london)
     for mount in ("transit", "transform", "pki"):
-        await london.write(UNSENT, path=mount, force=True)
+        await run_command(world, partial(london.write, UNSENT, path=mount, force=True), paris, london)
     for entry in serving:
         if not await entry.works(paris):
             raise Violation(f"overwritten: {entry} worked until the unsent changes were applied")
@@ -115,7 +126,7 @@ async def _recover(world: World, site: Site, path: str, apply: Callable[..., Awa
     """Recover a colliding key, enable it, and send the clients there whose outputs fail at the old name."""
     name = world.unique("recovered")
     new_path = f"{path.rpartition('/')[0]}/{name}"
-    await apply(recover_as=name)
+    await run_command(world, partial(apply, recover_as=name), site)
     world.counts["recovered keys"] += 1
     entries = [entry for entry in world.entries if entry.path == path]
     for entry in entries:

@@ -14,6 +14,7 @@ from urllib.parse import parse_qs, quote, unquote, urlencode, urlsplit
 
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.twofactor.hotp import HOTP
+from msgspec import UNSET, UnsetType
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.redacted import Redacted
@@ -36,6 +37,9 @@ class Key(Redacted, frozen=True, kw_only=True):
     digits: int
     period_s: int
     skew: int
+    created: datetime | UnsetType = UNSET
+    """Tells keys with one name apart after a failover. It is stored from feature level 6, like `enabled`."""
+    enabled: bool | UnsetType = UNSET
 
     def period_at(self, now: datetime) -> int:
         """Return the number of the period that contains a time, counted from 1970."""

@@ -168,7 +168,7 @@ async def test_ssh_ca_of_the_old_primary_becomes_a_further_issuer() -> None:
     assert len((await sites.paris.ask("list", "ssh/issuers"))["keys"]) == 2
 
 
-async def test_totp_key_is_not_overwritten() -> None:
+async def test_colliding_totp_key_is_recovered_disabled() -> None:
     key = {"generate": True, "issuer": "shop", "account_name": "ann", "qr_size": 0}
     sites = await start("totp", "totp/keys/other", **key)
     for node in (sites.london, sites.paris):
@@ -177,3 +177,26 @@ async def test_totp_key_is_not_overwritten() -> None:
     await sites.unsent.apply("totp", force=True)
     assert await sites.paris.ask("read", "totp/code/x") == code
     assert await sites.listed() == {"totp/keys/x": "write blocked"}
+    await sites.unsent.apply("totp/keys/x", recover_as="y")
+    with pytest.raises(FailedPrecondition, match="disabled"):
+        await sites.paris.ask("read", "totp/code/y")
+    await sites.paris.ask("update", "totp/keys/y", {"enabled": True})
+    assert await sites.paris.ask("update", "totp/code/y", await sites.london.ask("read", "totp/code/x")) == {
+        "valid": True
+    }
+
+
+async def test_forced_deletion_spares_a_template_that_the_primary_uses() -> None:
+    sites = await start("transform", "transform/template/t", pattern=r"(\d{8})")
+    await sites.london.ask("delete", "transform/template/t")
+    await sites.paris.ask("update", "transform/transformations/fpe/x", {"template": "t"})
+    await sites.unsent.apply("transform", force=True)
+    assert await sites.paris.ask("read", "transform/template/t")
+
+
+async def test_repeated_apply_does_not_recreate_a_deleted_oidc_key() -> None:
+    sites = await start()
+    await sites.london.ask("update", "identity/oidc/key/x", {"algorithm": "EdDSA"})
+    await sites.unsent.apply()
+    await sites.paris.ask("delete", "identity/oidc/key/x")
+    assert await sites.listed() == {}

@@ -1,16 +1,21 @@
 """A restore lists later keys and revived access, which the repair changes only on request."""
 
 import asyncio
+import base64
 import json
 from collections.abc import Awaitable, Callable
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.restored_sites import REPAIR, read, reported, restore, run_with_plugins, save
 from support.simulated_sites import Site
 
 from holdfast.auth.approle import ApproleMethod
+from holdfast.core.restore.difference_search import DifferenceSearch
 from holdfast.engines.pki import PkiEngine
+from holdfast.engines.totp import TotpEngine
+from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unauthenticated
 
@@ -18,7 +23,7 @@ TEXT = "aGk="
 
 
 def on_one_node(test: Callable[[Site], Awaitable[None]]) -> Callable[[], None]:
-    return lambda: run_with_plugins(test, TransitEngine, PkiEngine, ApproleMethod)
+    return lambda: run_with_plugins(test, TransitEngine, PkiEngine, TransformEngine, TotpEngine, ApproleMethod)
 
 
 async def listed(site: Site) -> set[str]:
@@ -178,3 +183,69 @@ async def test_later_oidc_key_is_published_and_a_withdrawn_one_is_not(site: Site
     assert await published() == restored
     await apply(site, adopt_keys=True, retire_revived=True)
     assert await published() & (restored | signing) == signing != restored | signing
+
+
+@on_one_node
+async def test_adopted_transformation_only_decodes(site: Site) -> None:
+    await site.write("sys/mounts/transform", type="transform")
+    await site.write("transform/role/r", transformations="x")
+    snapshot = await save(site)
+    await site.write("transform/transformation/x", type="tokenization", allowed_roles="r")
+    token = (await site.write("transform/encode/r", value="a"))["encoded_value"]
+    await restore(site, snapshot)
+    await apply(site, adopt_keys=True)
+    assert await site.write("transform/decode/r", value=token) == {"decoded_value": "a"}
+    with pytest.raises(InvalidArgument, match="only decodes"):
+        await site.write("transform/encode/r", value="a")
+    await site.write("transform/transformation/x", decode_only=False)
+    await site.write("transform/encode/r", value="a")
+
+
+@on_one_node
+async def test_adopted_managed_certificate_only_verifies_and_is_renewed_with_a_fresh_key(site: Site) -> None:
+    await site.write("sys/mounts/pki", type="pki")
+    policy = {"subject": "CN=web", "key_type": "ec", "reuse_key": True}
+    digest = {"value": base64.b64encode(bytes(32)).decode(), "algorithm": "ES256"}
+    await site.write("pki/managed/certificates/earlier", **policy)
+    snapshot = await save(site)
+    signed = {}
+    for name in ("earlier", "later"):
+        await site.write(f"pki/managed/certificates/{name}", **policy)
+        signed[name] = await site.write(f"pki/managed/jose/sign/{name}", **digest)
+    await restore(site, snapshot)
+    await apply(site, adopt_keys=True)
+    await asyncio.sleep(65)
+    for name, output in signed.items():
+        version = str(output["version"])
+        verify = f"pki/managed/jose/verify/{name}"
+        assert (await site.write(verify, signature=output["value"], version=version, **digest))["valid"]
+        assert not (await site.write(verify, signature=output["value"], **digest))["valid"]
+        await site.write(f"pki/managed/jose/sign/{name}", **digest)
+        with pytest.raises(FailedPrecondition, match="adopted"):
+            await site.write(f"pki/managed/jose/sign/{name}", version=version, **digest)
+
+
+@on_one_node
+async def test_revived_totp_key_is_disabled(site: Site) -> None:
+    await site.write("sys/mounts/totp", type="totp")
+    await site.write("totp/keys/x", generate=True, issuer="shop", account_name="ann", qr_size=0)
+    snapshot = await save(site)
+    await delete(site, "totp/keys/x")
+    await restore(site, snapshot)
+    await apply(site, retire_revived=True)
+    with pytest.raises(FailedPrecondition, match="disabled"):
+        await read(site, "totp/code/x")
+
+
+@on_one_node
+async def test_comparison_reads_no_unchanged_token_or_key(site: Site) -> None:
+    await site.write("sys/mounts/transit", type="transit")
+    counts = []
+    for batch in range(2):
+        for number in range(5):
+            await create_token(site)
+            await site.write(f"transit/keys/{batch}-{number}")
+        with mock.patch.object(DifferenceSearch, "_read", autospec=True, side_effect=DifferenceSearch._read) as reads:
+            await restore(site, await save(site))
+        counts.append(reads.call_count)
+    assert counts[0] == counts[1]
