@@ -32,6 +32,7 @@ from pathlib import Path
 from holdfast.audit_devices.common.destinations import STDOUT, UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.discarding import DiscardingSink
 from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, is_audit_log
+from holdfast.common.clock import elapsed_s
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter, is_discard
 from holdfast.core.plugin.fields import parse
@@ -332,7 +333,7 @@ class _FileSink:
 
     def _due(self) -> bool:
         settings = self._settings
-        old = settings.rotate_s and time.time() - self._began_s >= settings.rotate_s  # noqa: TID251  (a file's age)
+        old = settings.rotate_s and elapsed_s() - self._began_s >= settings.rotate_s
         return self._size > 0 and bool(old or (settings.rotate_bytes and self._size >= settings.rotate_bytes))
 
     def _rotate(self) -> None:
@@ -386,7 +387,10 @@ class _FileSink:
         except BaseException:
             os.close(descriptor)
             raise
-        self._descriptor, self._size, self._began_s = descriptor, size, status.st_mtime if size else time.time()  # noqa: TID251
+        age_s = max(0.0, time.time() - status.st_mtime) if size else 0.0  # noqa: TID251  (a file's age)
+        self._began_s = elapsed_s() - age_s
+        self._descriptor = descriptor
+        self._size = size
         self._written_back = size
 
     def _resume_after(self, descriptor: int, size: int) -> None:

@@ -107,10 +107,12 @@ async def test_chain_continues_over_rotated_files_and_a_restart_right_after_a_ro
     assert_one_chain(*sorted(tmp_path.glob("audit.log.*")), path)
 
 
-async def test_files_are_rotated_by_age(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("wall_clock_rate", [1, 100, -100])
+async def test_files_are_rotated_by_age(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, wall_clock_rate: int) -> None:
     path = tmp_path / "audit.log"
     now = [1_000_000.0]
-    monkeypatch.setattr(file_module.time, "time", lambda: now[0])
+    monkeypatch.setattr(file_module, "elapsed_s", lambda: now[0])
+    monkeypatch.setattr(file_module.time, "time", lambda: 1e9 + now[0] * wall_clock_rate)
     sink = await opened(path, rotate_duration="1h")
     for number in range(4):
         await sink.write(entry(number))
