@@ -48,6 +48,8 @@ class _Query(msgspec.Struct, frozen=True):
     """The follower's wall clock minus the leader's monotonic clock. Unlike a time, it stays true if it is delayed."""
     has_offsets: bool = False
     """False for releases up to 0.6.0, whose clock the leader derives from `skew_s`."""
+    hold: Hold | None = None
+    """The follower's hold, for a leader that was down when it began."""
 
 
 class _Leader(msgspec.Struct, frozen=True, kw_only=True):
@@ -221,7 +223,7 @@ class ClockSync(Collector):
     async def _read(self, leader_id: str) -> float:
         offset_s = None if self._leader_monotonic_s is None else self._clock.own_offset_s - self._leader_monotonic_s
         self._leader_monotonic_s = None  # after a failure, the leader may have rebooted
-        query = msgspec.msgpack.encode(_Query(self._own_skew_s(), offset_s, has_offsets=True))
+        query = msgspec.msgpack.encode(_Query(self._own_skew_s(), offset_s, has_offsets=True, hold=self._hold.latest))
         sent_s = self._monotonic()
         try:
             reply = await self._calls.call(leader_id, CALL, query, timeout_s=TIMEOUT_S)
@@ -315,6 +317,8 @@ class ClockSync(Collector):
         if not self._consensus.leads():
             raise NotLeader("this node is not the leader")
         query = decode_message(payload, _Query, "a request for the time")
+        if query.hold is not None and not self.has_time():  # later, this would undo the end of a hold
+            self._hold.merge(query.hold)
         if query.offset_s is not None:
             self._votes.report(caller, query.offset_s)
         elif not query.has_offsets and query.skew_s is not None and caller in self._served_offsets_s:

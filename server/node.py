@@ -217,6 +217,7 @@ class Node:
         """Resolved when the node must stop immediately (fail-stop)."""
         self._is_stopping = False
 
+        self._purge_hold = PurgeHold(self._data_dir, self._runtime)  # before opening the journal changes its dates
         self._open_data_folder()
         self._connect_peers()
         self._join_consensus()
@@ -296,7 +297,6 @@ class Node:
         )
         self._metrics.limits.add(*observe_raft_queues(self._raft, config.raft.limits))
         self._metrics.limits.add(observe_peer_calls(self._network))
-        self._purge_hold = PurgeHold(self._data_dir, runtime)
         self._clock_sync = ClockSync(self._clock, config.node_id, self._raft, self._network, self._purge_hold)
         self._metrics.add_collector(self._clock_sync)
         self._proposing = proposing = InstrumentedConsensus(self._raft, self._metrics, runtime, self._clock_sync)
@@ -778,7 +778,7 @@ class Node:
             ).mounts(),
             AzureVaultEngine(self._config.azure).mount(),
             capacity_mount(self._config.node_id, self._read_limits),
-            purge_hold_mount(self._purge_hold, self._clock_sync, self._auditing.event),
+            purge_hold_mount(self._purge_hold, self._clock_sync, operation_tokens, self._auditing.event),
             *self._versions.mounts(),
             *self._feature_level.mounts(),
             *InconsistencyPaths(
@@ -978,6 +978,7 @@ class Node:
             audit=self._auditing.devices,
             role=lambda: self._replication.role,
             clock_offset_s=lambda: self._clock.offset_s,
+            explain_purge_hold=self._clock_sync.explain_hold,
             send_clients=self._clients.send,
             leader_address=self._remote_leader_address,
             app=self._app,

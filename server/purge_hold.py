@@ -49,8 +49,15 @@ class _Saved(msgspec.Struct, frozen=True):
     hold: Hold | None = None
 
 
+def _find_last_write_s(directory: Path) -> float | None:
+    try:
+        return max((file.stat().st_mtime for file in directory.iterdir()), default=None)
+    except OSError:
+        return None
+
+
 class PurgeHold:
-    """One node's view of the hold. runtime: has the cluster's time, which must be known before any method is called."""
+    """One node's view of the hold. runtime: has the cluster's time, which `check`, `adopt` and `save` need."""
 
     def __init__(self, data_dir: Path, runtime: Runtime) -> None:
         self._file = data_dir / FILE
@@ -67,13 +74,24 @@ class PurgeHold:
     def _load(self) -> None:
         try:
             self._saved = msgspec.json.decode(self._file.read_bytes(), type=_Saved)
-        except FileNotFoundError:
+        except (FileNotFoundError, NotADirectoryError):  # releases up to 0.6.0 do not write it
+            self._time_s = _find_last_write_s(self._file.with_name("journal"))
             return
         except (OSError, *MALFORMED):
             self._begin(f"{FILE} in the data directory was unreadable, so the length of the shutdown is unknown")
             return
         self._time_s = self._saved.time_s
         self._hold = self._saved.hold
+
+    @property
+    def latest(self) -> Hold | None:
+        """The hold as of the latest reading."""
+        return self._hold
+
+    def merge(self, hold: Hold) -> None:
+        """Take over another node's hold, if it lasts longer."""
+        if self._hold is None or hold.remaining_s > self._hold.remaining_s:
+            self._hold = hold
 
     def check(self) -> Hold | None:
         """Read the time, and return the hold that is in effect."""

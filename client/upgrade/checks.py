@@ -42,7 +42,7 @@ def members(survey: Survey) -> Findings:
     is_tolerant = len(reachable) > len(voters) // 2 and any(peer.eligible for peer in reachable)
     for peer in followers:
         if not (peer.connected and peer.eligible):
-            text = f"{peer.node_id} is {'sealed' if peer.connected else 'unreachable'}"
+            text = f"{peer.node_id} is {'sealed or has a wrong clock' if peer.connected else 'unreachable'}"
             yield text if is_tolerant else Outage(f"{text}, so stopping another node can end the service")
     if len(voters) < 3:
         yield "with fewer than three voters, the cluster is unavailable while one restarts"

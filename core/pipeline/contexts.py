@@ -96,6 +96,7 @@ class Contexts:
             mount_max_ttl_s=mount.config.max_lease_ttl_s if mount else 0,
             mount_uuid=mount.uuid if mount else "",
             moved_from=target.moved_from,
+            explain_purge_hold=self.runtime.explain_purge_hold,
         )
 
     def _receiver_url(self, forwarded_by: str) -> str:

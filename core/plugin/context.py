@@ -258,6 +258,8 @@ class HandlerContext(msgspec.Struct, frozen=True):
     if the list is complete. For handlers that reveal names after checking that the caller may list them."""
     generate: Generate = inline
     """Runs a function with a random result in a thread, such as key generation."""
+    explain_purge_hold: Callable[[], str] = str
+    """Returns why `now` is in doubt, or "". While it is, a handler must not destroy data because of its age."""
 
     @property
     def subrequest(self) -> Subrequest:

@@ -20,7 +20,7 @@ from holdfast.engines.kv.records import (
     decode_secret,
     load_for_update,
     not_found,
-    remove,
+    remove_overdue,
     version_data_key,
 )
 from holdfast.engines.kv.resource_policy import load_policy
@@ -78,7 +78,7 @@ async def restore(ctx: HandlerContext, view: StorageView) -> Response:
     await check_may_create(ctx, f"data/{backup.path}")
     existing = decode_secret(await view.get(f"meta/{backup.path}"))
     if existing is not None and existing.gone(ctx.now):
-        await remove(view, backup.path, existing, ctx.now)
+        await remove_overdue(ctx, view, backup.path, existing)
     elif existing is not None:
         raise AlreadyExists(
             "a secret already exists at the backup's path: delete and purge it first",

@@ -121,7 +121,7 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
     """Load the request's secret for modification.
 
     Like `load`, but also convert an unversioned secret to a versioned one, and purge a secret whose recovery window has
-    expired. Raise FailedPrecondition for a deleted, recoverable secret unless `deleted_ok` is set.
+    expired. Raise FailedPrecondition for a secret that is recoverable or whose purge is held, unless `deleted_ok`.
     """
     record = await view.get(metadata_key(ctx))
     if record is not None and is_unversioned(record):
@@ -136,7 +136,9 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
     if existing is None or existing.deleted is None:
         return existing
     if existing.gone(ctx.now):
-        await remove(view, ctx.fields["path"], existing, ctx.now)
+        if deleted_ok and ctx.explain_purge_hold():
+            return existing
+        await remove_overdue(ctx, view, ctx.fields["path"], existing)
         return None
     if not deleted_ok:
         raise FailedPrecondition(
@@ -144,6 +146,15 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
             details=DELETED,
         )
     return existing
+
+
+async def remove_overdue(ctx: HandlerContext, view: StorageView, path: str, secret: Secret) -> None:
+    """Free the path of a secret whose recovery window has ended. Raise FailedPrecondition while purges are held."""
+    if reason := ctx.explain_purge_hold():
+        raise FailedPrecondition(
+            f"a deleted secret still has this path, and its purge is held because {reason}", details=DELETED
+        )
+    await remove(view, path, secret, ctx.now)
 
 
 async def remove(view: StorageView, path: str, secret: Secret, now: datetime) -> None:

@@ -1,7 +1,8 @@
 """Deletion of whole secrets, either permanently or with a recovery window.
 
 During the window, the secret retains its path and data but reads as deleted. When the window expires, all requests
-immediately treat the secret as nonexistent, and periodic work removes its records.
+immediately treat the secret as nonexistent, and periodic work removes its records. While purges are held, its path
+stays occupied.
 """
 
 from __future__ import annotations
@@ -82,6 +83,8 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
         await ctx.authorize(effects.PURGE)
         await remove(view, ctx.fields["path"], secret, ctx.now)
         return Response()
+    if secret.gone(ctx.now):
+        return Response()
     if secret.deleted is None:
         purged = ctx.now + timedelta(seconds=window_s)
         deleted = attributed(ctx, secret.with_deletion(ctx.now, purged), "delete")
@@ -94,7 +97,7 @@ async def delete_secret(ctx: HandlerContext, view: StorageView) -> Response:
 async def recover_secret(ctx: HandlerContext, view: StorageView) -> Response:
     """Restore a deleted secret. Do nothing if the secret is not deleted."""
     secret = await load_for_update(ctx, view, deleted_ok=True)
-    if secret is None:
+    if secret is None or secret.gone(ctx.now):
         raise not_found()
     if secret.purged is not None:
         view.delete(purge_index_key(secret, secret.purged))

@@ -44,7 +44,7 @@ from holdfast.engines.kv.records import (
     put_metadata,
     read_content,
     read_settings,
-    remove,
+    remove_overdue,
     version_data_key,
 )
 from holdfast.engines.kv.resource_policy import load_policy
@@ -262,7 +262,7 @@ class _Transfer:
         if existing is not None and not existing.gone(self._ctx.now):
             raise AlreadyExists("a secret already exists at the destination: delete it, or choose another path")
         if existing is not None:
-            await remove(destination.view, name, existing, self._ctx.now)
+            await remove_overdue(self._ctx, destination.view, name, existing)
 
     async def _authorize_resource_policy(self, source: str, destination: str, secret: Secret) -> None:
         """Authorize the transfer of a secret's resource policy, if it has one."""

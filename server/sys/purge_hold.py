@@ -4,19 +4,24 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
+from functools import partial
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.node_actions import ActionContext, Guard
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.clock_agreement import Agreement
 from holdfast.server.clock_sync import NO_AGREEMENT, ClockSync
 from holdfast.server.purge_hold import PurgeHold
+from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.sys import sys_mount
 
 
-def purge_hold_mount(hold: PurgeHold, clocks: ClockSync, event: Callable[[str], None]) -> SystemMount:
+def purge_hold_mount(
+    hold: PurgeHold, clocks: ClockSync, tokens: OperationTokens, event: Callable[[str], None]
+) -> SystemMount:
     """Return the mount, which the leader serves. event: records an audit event."""
+    operation = partial(tokens.node_operation, guard=Guard.TOKEN)  # a DR secondary accepts only an operation token
 
     async def read(ctx: ActionContext) -> Response:
         await clocks.wait_until_set(ctx.timeout_s)
@@ -40,12 +45,12 @@ def purge_hold_mount(hold: PurgeHold, clocks: ClockSync, event: Callable[[str], 
         "The hold on scheduled purges while the cluster's time is in doubt.",
         PathSpec(
             "",
-            {Operation.READ: node_operation(read, "Read whether purges are held, and why.")},
+            {Operation.READ: operation(read, "Read whether purges are held, and why.")},
             "Whether scheduled purges, tidying and the pruning of backups are waiting.",
         ),
         PathSpec(
             "end",
-            {Operation.UPDATE: node_operation(end, "End the hold, so that everything overdue is destroyed.")},
+            {Operation.UPDATE: operation(end, "End the hold, so that everything overdue is destroyed.")},
             "Confirms that the cluster's time is correct after a forward step or a long shutdown.",
             sudo=True,
         ),

@@ -58,6 +58,7 @@ class NodeParts:
     barrier: returns the open barrier after checking quorum contact; raises Sealed.
     send_clients: has the leader store a worker's new clients.
     clock_offset_s: returns `ClusterClock.offset_s`.
+    explain_purge_hold: as in `Runtime`.
     unauthenticated: paces the requests without a valid token that the workers hand over.
     """
 
@@ -75,6 +76,7 @@ class NodeParts:
     role: Callable[[], ClusterRole]
     clock_offset_s: Callable[[], float | None] = lambda: None
     unauthenticated: Lane = field(default_factory=_unauthenticated_lane)
+    explain_purge_hold: Callable[[], str] = str
 
     def hints(self, *, is_monitored: bool) -> NodeHints:
         """Return what the workers should know about the node now."""
@@ -121,7 +123,7 @@ class WorkerService:
         }
         self._unsubscribe = parts.consensus.subscribe(self._applied)
         self._send_keys()
-        self._send_if_changed("clock", self._parts.clock_offset_s())
+        self._send_time()
         self._send_if_changed("ttls", self._parts.core.ttls_s)
 
     def clear_caches(self) -> None:
@@ -157,6 +159,11 @@ class WorkerService:
             self._link.notify("keys", keyring.export_data_keys(), self._barrier.fence)
             self._sent_keyring = keyring
 
+    def _send_time(self) -> None:
+        # The hold comes first, so that the worker never has a doubtful time without it.
+        self._send_if_changed("purge_hold", self._parts.explain_purge_hold() or None)
+        self._send_if_changed("clock", self._parts.clock_offset_s())
+
     def _send_if_changed(self, name: str, value: object) -> None:
         if value != self._sent.get(name):
             self._link.notify(name, value)
@@ -169,7 +176,7 @@ class WorkerService:
     def _synchronize(self) -> None:
         """Raise unless this node may serve. The worker receives the result after all changes applied so far."""
         self._send_keys()
-        self._send_if_changed("clock", self._parts.clock_offset_s())
+        self._send_time()
         self._send_if_changed("ttls", self._parts.core.ttls_s)
         self._parts.core.check_serving()
 

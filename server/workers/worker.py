@@ -115,7 +115,8 @@ class Worker:
         self._link = link
         self._assignment = assignment
         clock = ClusterClock(runtime)
-        self._runtime = runtime = clock.runtime
+        self._purge_hold_reason = ""
+        self._runtime = runtime = replace(clock.runtime, explain_purge_hold=lambda: self._purge_hold_reason)
         config = assignment.config
         self._metrics = Metrics(version=holdfast.__version__, in_worker=True)
         self._metrics.watch_outbound(resources())
@@ -148,6 +149,7 @@ class Worker:
         link.handlers |= {
             "ping": self._ping,
             "clock": clock.set_offset,
+            "purge_hold": self._adopt_purge_hold,
             "hints": self._adopt_hints,
             "reload_certificates": self._reload_certificates,
             "metrics": lambda: snapshot(self._metrics.families()),
@@ -231,6 +233,9 @@ class Worker:
     def _ping(self) -> None:
         self._core.suspension.poll()
         self._link.notify("pong")
+
+    def _adopt_purge_hold(self, reason: str | None) -> None:
+        self._purge_hold_reason = reason or ""
 
     def _adopt_hints(self, hints: Mapping[str, Any]) -> None:
         before, self._hints = self._hints, msgspec.convert(hints, NodeHints)

@@ -43,4 +43,16 @@ MUTANTS = (
         Edit("server/clock_sync.py", "ClockSync.has_time", "bool(self._checked_leader)", "True"),
         (_TEST + "restarted_leader_waits_for_the_other_clocks",),
     ),
+    Mutant(
+        "wall_clock_hold_ignored_by_writes",
+        "while the clock is ahead, a write destroys the protected secret that has its path",
+        Edit("engines/kv/records.py", "remove_overdue", "ctx.explain_purge_hold()", "''"),
+        (_TEST + "only_an_explicit_purge_frees_the_path_of_a_held_secret",),
+    ),
+    Mutant(
+        "wall_clock_hold_lost_in_an_election",
+        "a leader that was down during a step of the time purges at once",
+        Edit("server/clock_sync.py", "ClockSync._serve", "query.hold is not None and not self.has_time()", "False"),
+        ("tests/unit/server/test_server_clock.py",),
+    ),
 )

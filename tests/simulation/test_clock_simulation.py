@@ -163,3 +163,43 @@ def test_secondary_has_a_hold_of_its_own() -> None:
         assert not (await secondary.write("sys/purge-hold/end"))["held"]
 
     run_sites(test)
+
+
+def test_operation_token_ends_the_hold_of_a_dr_secondary() -> None:
+    async def test(primary: Site, secondary: Site) -> None:
+        await secondary.follow(primary)
+        secondary.cluster.clock_error_s = YEAR_S
+        token = {"dr_operation_token": await secondary.operation_token()}
+        assert (await secondary.cluster.request("read", "sys/purge-hold", token)).data["held"]
+        assert not (await secondary.recover("sys/purge-hold/end", **token)).data["held"]
+
+    run_sites(test)
+
+
+def test_only_an_explicit_purge_frees_the_path_of_a_held_secret() -> None:
+    async def test(world: World) -> None:
+        await world.start()
+        await world.send("update", "secret/config", recovery_window="168h")
+        for name in ("held", "purged", "live"):
+            await world.send("update", f"secret/data/{name}", data={"value": name})
+        backup = (await world.send("read", "secret/backup/held"))["backup"]
+        for name in ("held", "purged"):
+            await world.send("delete", f"secret/metadata/{name}")
+        world.set_clocks(world.clusters, YEAR_S)
+        writes = {
+            "secret/data/held": {"data": {"value": "new"}},
+            "secret/metadata/held": {"max_versions": 3},
+            "secret/restore": {"backup": backup},
+            "sys/kv/copy": {"source": "secret/live", "destination": "secret/held"},
+        }
+        for path, data in writes.items():
+            with pytest.raises(FailedPrecondition, match="purge is held"):
+                await world.send("update", path, **data)
+        assert not await world.send("delete", "secret/metadata/held")
+        await world.send("update", "secret/purge/purged")
+        await world.send("update", "secret/data/purged", data={"value": "new"})
+        world.set_clocks(world.clusters, 0)
+        await world.send("update", "secret/recover/held")
+        assert (await world.send("read", "secret/data/held"))["data"] == {"value": "held"}
+
+    run(test, nodes=1)

@@ -8,6 +8,7 @@ from typing import Any
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, pass_app, yes_option
+from holdfast.client.cli.operation_token_option import operation_token_parameter, optional_operation_token
 from holdfast.client.cli.output import pairs
 
 _PATH = "sys/purge-hold"
@@ -28,21 +29,26 @@ def purge_hold() -> None:
 
 
 @purge_hold.command(cls=Command, context_settings=SETTINGS)
+@optional_operation_token
 @pass_app
-def status(app: App) -> None:
+def status(app: App, dr_operation_token: str) -> None:
     """Show whether purges are held, and why.
 
     \b
     Example:
       holdfast operator purge-hold status
     """
-    _show(app, app.read(_PATH))
+    parameters = operation_token_parameter(dr_operation_token, required=False)
+    with app.client() as client:
+        data = client.logical.read(_PATH, parameters).data or {}
+    _show(app, data)
 
 
 @purge_hold.command(cls=Command, context_settings=SETTINGS)
+@optional_operation_token
 @yes_option
 @pass_app
-def end(app: App, yes: bool) -> None:  # noqa: FBT001
+def end(app: App, dr_operation_token: str, *, yes: bool) -> None:
     """Confirm the cluster's time, and resume purges.
 
     Check the nodes' clocks first. What is purged cannot be recovered.
@@ -51,8 +57,9 @@ def end(app: App, yes: bool) -> None:  # noqa: FBT001
     Example:
       holdfast operator purge-hold end
     """
+    parameters = operation_token_parameter(dr_operation_token, required=False)
     app.confirm("Deleted objects and backups that are overdue by the cluster's time will be destroyed.", yes=yes)
-    _show(app, app.write(f"{_PATH}/end", {}))
+    _show(app, app.write(f"{_PATH}/end", parameters))
 
 
 def _show(app: App, data: Mapping[str, Any]) -> None:

@@ -15,7 +15,7 @@ CORRECTIONS = (
         area="held purges",
         change="Scheduled purges, tidying and the pruning of snapshots wait while the clocks disagree, and for 24 hours"
         " after a forward step of over 10 minutes or a shutdown of over 24 hours. A key or certificate that awaits its"
-        " purge cannot be recovered after its recovery window",
+        " purge cannot be recovered after its recovery window, and the path of such a secret cannot be written",
         action="Leave room for a day's snapshots, or run `holdfast operator purge-hold end`",
         reason="safety",
         check="your time synchronization",

@@ -2,6 +2,7 @@
 
 import contextlib
 import copy
+import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
@@ -113,6 +114,8 @@ class Comparison:
                 state = ClientState(ca | tokens)
                 run = Player(node, self._root_token, sequence, state).play_until_upgrade()
                 results.append(Result(sequence=sequence, state=state, until_upgrade=run))
+        for file in self._data.rglob("*"):  # the node's clock stands still, but not that of the file system
+            os.utime(file, (_WRITTEN_S, _WRITTEN_S))
         shutil.copytree(self._data, self._original)
         return results
 

@@ -241,6 +241,19 @@ async def test_crl_is_fetched_from_url_and_refreshed(authority: Authority) -> No
         assert "was revoked" in await refused(node, held), "a list that cannot be read takes no other's place"
 
 
+async def test_crl_is_refreshed_although_its_last_fetch_is_in_the_future(authority: Authority) -> None:
+    held = authority.issue()
+    served = [authority.revoke()]
+    with stub_http_server(lambda _: (200, served[0].encode())) as url:
+        node = await node_with(authority)
+        node.time += 7200
+        await node.ask("update", "auth/cert/crls/main", {"url": url})
+        node.time -= 7200
+        served[0] = authority.revoke(held)
+        await node.periodic_work(CertMethod()).step()
+        assert "was revoked" in await refused(node, held)
+
+
 async def test_hanging_crl_fetch_does_not_block_others(authority: Authority) -> None:
     held = authority.issue()
     said = {"/a": authority.revoke(), "/b": authority.revoke()}

@@ -1,18 +1,26 @@
 """Schedules resume after a fast clock has stored their times. The simulation of wrong clocks has further ones."""
 
 import os
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
+from unittest import mock
 
 import pytest
 from cryptography import x509
 from support.node.engines import mounted_node
 
+from holdfast.auth.aws.engine import AwsMethod
+from holdfast.auth.aws.instances import Seen
 from holdfast.auth.kerberos import KerberosMethod
 from holdfast.core.background import schedule_review
 from holdfast.core.plugin.conformance.memory import MemoryView
+from holdfast.core.plugin.helpers.crypto import hsm
 from holdfast.core.plugin.helpers.due_index import DELAY_S_MAX, due_at, review_due
 from holdfast.core.plugin.periodic import PeriodicContext
+from holdfast.core.plugin.records import find, save
+from holdfast.engines.gcp.engine import GcpEngine
+from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, DOOMED, PendingDeletion, schedule_deletion
 from holdfast.engines.pki import PkiEngine
+from holdfast.engines.pki.acme.challenges import run_acme_step
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
 
@@ -78,3 +86,45 @@ async def test_expired_entry_is_removed_only_without_a_hold(plugin: type, path: 
     view.commit()
     await plugin().periodic(PeriodicContext(NOW, os.urandom, may_purge=may_purge), view)
     assert (await view.get(path) is None) == may_purge
+
+
+@pytest.mark.parametrize("may_purge", [False, True])
+async def test_expired_acme_nonce_is_removed_only_without_a_hold(may_purge: bool) -> None:
+    view = MemoryView()
+    view.put("acme/used/1/a", b"")
+    view.commit()
+    await run_acme_step(PeriodicContext(NOW, os.urandom, may_purge=may_purge), view)
+    assert (await view.get("acme/used/1/a") is None) == may_purge
+
+
+@pytest.mark.parametrize("may_purge", [False, True])
+async def test_sweep_of_the_aws_access_list_waits_for_a_hold_but_not_for_a_future_time(may_purge: bool) -> None:
+    method = AwsMethod()
+    view = MemoryView()
+    await method.periodic(PeriodicContext(NOW + timedelta(seconds=YEAR_S), os.urandom), view)
+    save(view, "instances/i-1", Seen(role="app", nonce=b"", pending_time="", created=1, updated=1, expires_at=2))
+    view.commit()
+    await method.periodic(PeriodicContext(NOW, os.urandom, may_purge=may_purge), view)
+    assert (await view.get("instances/i-1") is None) == may_purge
+
+
+async def test_gcp_deletion_is_brought_forward() -> None:
+    future_s = NOW.timestamp() + YEAR_S
+    latest_s = NOW.timestamp() + CONSISTENT_AFTER_S
+    view = MemoryView()
+    late = schedule_deletion(view, "a", PendingDeletion(email="a@example.com", writing_until=future_s), future_s)
+    view.commit()
+    context = PeriodicContext(NOW, os.urandom, review=lambda _view, _folder, correct: correct(late.partition("/")[2]))
+    await GcpEngine().periodic(context, view)
+    assert await view.get(due_at(latest_s, DOOMED, "a")) is not None
+    assert (await find(view, f"{DOOMED}/a", PendingDeletion)).writing_until == latest_s
+
+
+async def test_unused_hsm_key_is_destroyed_after_the_usual_delay() -> None:
+    module = mock.AsyncMock()
+    view = MemoryView()
+    hsm.mark_for_destruction(view, "label:01", int(NOW.timestamp()) + YEAR_S)
+    for after_s, destroyed in ((0, 0), (hsm.TAKEN_S, 1)):
+        view.commit()
+        await hsm.destroy_leftover(module, PeriodicContext(NOW + timedelta(seconds=after_s), os.urandom), view)
+        assert module.destroy.await_count == destroyed

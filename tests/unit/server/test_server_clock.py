@@ -1,6 +1,7 @@
 """A follower's estimate of the leader's clock."""
 
 import asyncio
+import itertools
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,7 +18,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable, Unimplemented
 from holdfast.server.clock_agreement import REPORT_VALID_S, Agreement, ClockAgreement
 from holdfast.server.clock_sync import ClockSync
-from holdfast.server.purge_hold import PurgeHold
+from holdfast.server.purge_hold import Hold, PurgeHold
 
 SKEWS = st.integers(-100_000, 100_000)
 DELAYS = st.integers(0, 64).map(lambda steps: steps / 64)  # exact as floats
@@ -39,10 +40,13 @@ def test_clock_offset_error_is_bounded_by_fastest_round_trip(
 
 
 class Members:
-    """Nodes whose wall clocks are ahead by the given seconds. The test chooses the leader, which alone votes."""
+    """Nodes whose wall clocks are ahead by the given seconds. Without `voters`, the chosen leader alone votes."""
 
     def __init__(self, **ahead_s: float) -> None:
         self.leader = ""
+        self.voters = ""
+        self.ineligible: set[str] = set()
+        self.delays_s = (0.0, 0.0)
         self.failure: Exception | None = None
         self.handlers: dict[str, Handler] = {}
         self.listeners: list[Callable[[Any], None]] = []
@@ -78,10 +82,12 @@ class Member:
         return self._members.leader == self._name
 
     def status(self) -> Any:
-        return SimpleNamespace(peers=[SimpleNamespace(member=SimpleNamespace(node_id=self._name, voter=True))])
+        voters = [SimpleNamespace(node_id=name, voter=True) for name in self._members.voters or [self._name]]
+        return SimpleNamespace(peers=[SimpleNamespace(member=voter) for voter in voters])
 
     def set_eligible(self, *, eligible: bool) -> None:
-        pass
+        if not eligible:
+            self._members.ineligible.add(self._name)
 
     def on_role_change(self, listener: Callable[[Any], None]) -> None:
         self._members.listeners.append(listener)
@@ -92,7 +98,11 @@ class Member:
     async def call(self, node_id: str, _call: str, payload: bytes, *, timeout_s: float) -> bytes:
         if self._members.failure is not None:
             raise self._members.failure
-        return await self._members.handlers[node_id](self._name, payload)
+        outward_s, back_s = self._members.delays_s
+        await asyncio.sleep(outward_s)
+        reply = await self._members.handlers[node_id](self._name, payload)
+        await asyncio.sleep(back_s)
+        return reply
 
 
 @virtual
@@ -163,3 +173,35 @@ def test_clock_of_a_learner_does_not_count() -> None:
     votes = ClockAgreement(ClusterClock(Runtime(wall_clock=lambda: 0, monotonic=lambda: 0)), "a")
     votes.report("learner", 0)
     assert votes.decide("abc") is Agreement.PENDING
+
+
+@virtual
+async def test_leader_that_was_down_takes_over_the_hold_of_its_followers_and_can_end_it() -> None:
+    members = Members(a=0, b=0, c=0)
+    members.voters = "abc"
+    leader, follower, _ = members.syncs.values()
+    follower._hold.adopt(Hold("a step", 3600))
+    members.elect("a")
+    for _ in range(2):
+        await follower.step()
+    assert leader.agreement is Agreement.MAJORITY
+    assert not leader.may_purge()
+    leader._hold.end()
+    await follower.step()
+    assert leader.may_purge()
+
+
+@virtual
+async def test_delays_make_no_correct_clock_look_wrong() -> None:
+    members = Members(a=0, b=0, c=0)
+    members.voters = "abc"
+    members.elect("a")
+    for sync in members.syncs.values():
+        sync.set_unsealed(eligible=True)
+    for delays_s in itertools.product((0, 0.9, 4.9, 12, 900), repeat=2):
+        members.delays_s = delays_s
+        for _ in range(8):
+            await asyncio.gather(*(sync.step() for sync in members.syncs.values()))
+            assert [members.ahead_s(name) for name in "abc"] == [0, 0, 0]
+    assert not members.ineligible
+    assert members.syncs["a"]._hold.check() is None

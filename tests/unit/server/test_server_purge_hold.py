@@ -1,5 +1,6 @@
 """What begins and ends the hold on purges."""
 
+import os
 from pathlib import Path
 
 import pytest
@@ -63,3 +64,14 @@ async def test_hold_ends_after_a_day_of_running_time(tmp_path: Path) -> None:
 def test_unreadable_file_begins_a_hold(tmp_path: Path) -> None:
     (tmp_path / FILE).write_text("{")
     assert Machine(tmp_path).start().check()
+
+
+@pytest.mark.parametrize(("hours", "is_held"), [(23, False), (25, True)])
+def test_journal_dates_the_shutdown_of_an_earlier_release(tmp_path: Path, hours: int, is_held: bool) -> None:
+    log = tmp_path / "journal" / "000001.log"
+    log.parent.mkdir()
+    log.touch()
+    os.utime(log, (0, 0))
+    machine = Machine(tmp_path)
+    machine.now_s = hours * HOUR_S
+    assert bool(machine.start().check()) == is_held

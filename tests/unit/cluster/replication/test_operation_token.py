@@ -44,6 +44,8 @@ ACCEPTING_ROUTES = {
     f"{DR}/primary/config",
     "sys/inconsistencies",
     *(f"sys/inconsistencies/{verb}/x" for verb in ("delete", "discard", "restore", "undo")),
+    "sys/purge-hold",
+    "sys/purge-hold/end",
     "sys/recovery/audit/x",
     "sys/recovery/revoke-token",
 }

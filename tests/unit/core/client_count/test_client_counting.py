@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from support.node.workers import node_with_workers
 
 from holdfast.core.client_count import collector, export, store
 from holdfast.core.client_count.collector import ClientCollector
+from holdfast.core.client_count.recorder import ClientRecorder
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
@@ -157,6 +159,17 @@ async def test_expired_and_discarded_months_are_deleted(monkeypatch: pytest.Monk
     await node.ask("update", CONFIG, {"enabled": "disable", "retention_months": 0})
     await delete_obsolete()
     assert len(node.consensus.records) == records
+
+
+async def test_expired_month_is_retained_while_purges_are_held() -> None:
+    node = await counting_node()
+    await node.ask("update", CONFIG, {"retention_months": 1})
+    await use_token(node, "a")
+    assert (await monthly(node))["clients"] == 1
+    node.time += 3 * MONTH_S
+    await ClientRecorder(node.consensus, node.open_barrier, replace(node.runtime, may_purge=lambda: False)).turn()
+    node.time -= 3 * MONTH_S
+    assert (await monthly(node))["clients"] == 1
 
 
 async def test_export_has_a_limit(monkeypatch: pytest.MonkeyPatch) -> None:
