@@ -148,7 +148,7 @@ OPENBAO_RESTRICTIONS: Mapping[str, Sequence[Rejected]] = {
         Rejected("not_before_bound not_after_bound", "max_ttl limits the validity period", accepts=("permit",)),
         Rejected("not_before", "use not_before_duration"),
     ),
-    "ssh": (Rejected("issuer_ref", "a mount has one CA", accepts=("default",)),),
+    "ssh": (Rejected("issuer_ref", "the role selects the issuer", accepts=("default",)),),
     "transit": (Rejected("associated_data", "a data key is encrypted without it", paths="datakey/*"),),
 }
 """The parameters that OpenBao 2.6 has in addition to Vault's, and that restrict something."""

@@ -9,7 +9,6 @@ from holdfast.server import plugins
 CASES = [
     ("pki/roles/r", {"allow_any_name": True}, {"allowed_ip_sans_cidr": ["10.0.0.0/8"]}, []),
     ("pki/roles/r", {"allow_any_name": True}, {"not_after_bound": "forbid"}, "permit"),
-    ("ssh/roles/r", {"key_type": "ca", "allow_user_certificates": True}, {"issuer_ref": "old"}, "default"),
     ("auth/approle/role/r", {"token_policies": "a"}, {"token_strictly_bind_ip": True}, False),
     ("sys/policies/acl/p", {"policy": 'path "a" { capabilities = ["read"] }'}, {"ttl": "1h"}, "0s"),
     ("sys/policy/p", {"policy": 'path "a" { capabilities = ["read"] }'}, {"cas": 3}, 0),
@@ -22,7 +21,7 @@ async def test_restriction_is_rejected_and_its_neutral_value_is_accepted(path, d
     loaded = plugins.load(())
     engines, methods = (list(plugins.served(loaded, kind).values()) for kind in ("secret", "auth"))
     node = await CoreNode(engines=engines, methods=methods).bootstrap()
-    for mount in ("mounts/pki", "mounts/ssh", "auth/approle"):
+    for mount in ("mounts/pki", "auth/approle"):
         await node.ask("update", f"sys/{mount}", {})
     (name,) = restriction
     with pytest.raises(InvalidArgument, match=f"does not support {name}"):

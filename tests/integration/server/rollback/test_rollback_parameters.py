@@ -101,6 +101,11 @@ def fill(cluster: Api) -> None:
     cluster.write("sys/mounts/ssh", type="ssh")
     for name, allows in {"anyone": True, "named": False}.items():
         cluster.write(f"ssh/roles/{name}", key_type="ca", allow_user_certificates=True, allow_empty_principals=allows)
+    cluster.write("ssh/config/ca", key_type="ed25519")
+    cluster.write("ssh/issuers/import/next", key_type="ed25519")
+    cluster.write(
+        "ssh/roles/next", key_type="ca", allow_user_certificates=True, allow_empty_principals=True, issuer_ref="next"
+    )
     cluster.write("sys/policies/acl/everything", policy='path "*" { capabilities = ["read", "update"] }')
 
 
@@ -123,7 +128,14 @@ def test_only_values_that_make_a_difference_are_reported(returned: Returned) -> 
     found = {
         item.name.partition("/issuer/")[0]: item.severity for item in report.findings if "no parameter" in item.reason
     }
-    withheld = ("pki/roles/json-serials", "pki/roles/no-wildcards", "short/config/acme", "strict/", "ssh/roles/named")
+    withheld = (
+        "pki/roles/json-serials",
+        "pki/roles/no-wildcards",
+        "short/config/acme",
+        "strict/",
+        "ssh/roles/named",
+        "ssh/roles/next",
+    )
     assert found == {"pki": "not_carried", **dict.fromkeys(withheld, "withheld")}
     assert report.exit_code == 4, report.as_text()
 
@@ -132,6 +144,11 @@ def test_roles_without_a_lost_restriction_issue_certificates(returned: Returned)
     vault, _ = returned
     assert [name for name in ROLES if status(vault, "POST", f"pki/issue/{name}") == 200] == list(ROLES)[:3]
     assert vault.list("ssh/roles") == ["anyone"]
+
+
+def test_a_further_ssh_issuer_is_reported(returned: Returned) -> None:
+    _, report = returned
+    assert [item.severity for item in report.findings if item.name.startswith("ssh/issuer/")] == ["not_carried"]
 
 
 def test_a_lost_acme_limit_disables_only_acme(returned: Returned) -> None:

@@ -3,10 +3,12 @@
 import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 
+from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.ssh import SshEngine
 from holdfast.engines.ssh.keys import new_key, pem_of
-from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 
 KEY = {"key_type": "ed25519"}
 ROLE = {"key_type": "ca", "allow_user_certificates": True, "allowed_users": "*", "default_user": "ada"}
@@ -84,3 +86,44 @@ async def test_more_principals_than_openssh_reads_are_rejected():
     assert await node.ask("update", "ssh/issue/r", {**KEY, "valid_principals": users[:256]})
     with pytest.raises(InvalidArgument, match="256"):
         await node.ask("update", "ssh/issue/r", {**KEY, "valid_principals": users})
+
+
+async def test_changes_of_issuers_need_level_6():
+    node = await two_issuers()
+    await set_level(node, FeatureLevel.V0_6)
+    writes = {
+        "issuers/import": KEY,
+        "issuers/import/third": KEY,
+        "issuer/default": {"issuer_name": "first"},
+        "config/issuers": {"default": "new"},
+        "roles/r": {**ROLE, "issuer_ref": "old"},
+    }
+    for path, data in writes.items():
+        with pytest.raises(FailedPrecondition, match="level"):
+            await node.ask("update", f"ssh/{path}", data)
+    await node.ask("update", "ssh/roles/r", {**ROLE, "issuer_ref": "default"})
+
+
+@pytest.mark.parametrize("path", ["ssh/issuers/import", "ssh/issuers/import/third"])
+async def test_denied_parameter_of_the_ca_is_denied_for_issuers(path):
+    node = await two_issuers()
+    policy = """
+        path "ssh/issuers/*" { capabilities = ["update"] }
+        path "ssh/config/ca" {
+            capabilities = ["update"]
+            denied_parameters = { private_key = [] }
+        }
+    """
+    await node.ask("update", "sys/policies/acl/app", {"policy": policy})
+    token = await node.token_by("auth/token/create", {"policies": ["app"]})
+    with pytest.raises(PermissionDenied):
+        await node.ask("update", path, {"private_key": pem_of(new_key("ed25519", 0))}, token=token)
+    assert await node.ask("update", path, KEY, token=token)
+
+
+async def test_reference_that_cannot_apply_is_not_ignored():
+    node = await two_issuers()
+    with pytest.raises(InvalidArgument, match="no issuer"):
+        await node.ask("update", "ssh/roles/r", {**ROLE, "issuer_ref": "missing"}, lenient=True)
+    with pytest.raises(InvalidArgument, match="the role selects"):
+        await node.ask("update", "ssh/issue/r", {**KEY, "issuer_ref": "new"}, lenient=True)

@@ -58,7 +58,7 @@ def _read_ca(scope: Scope) -> tuple[str, tuple[str, ...]]:
         if issuer_id == issuers.get("default"):
             private_key, references = issuer["private_key"], (issuer_id, issuer.get("name", ""))
         else:
-            scope.leave_out(_CA, issuer.get("name") or issuer_id, "an SSH mount has one CA: only the default is used")
+            scope.leave_out(_CA, issuer.get("name") or issuer_id, "only an SSH mount's default CA is imported")
     return private_key, references
 
 
