@@ -88,7 +88,10 @@ def test_certificates_are_named_on_each_release_until_they_are_corrected(running
 
     switch_to(running, "0.6.0")
     eventually(lambda: write(running, "sys/feature-level", level=5), "the level is raised")
-    write(running, f"{MANAGED}/policies/web", exportable=False)
+    assert affected(running, "reused certificate keys") == []
+    write(running, f"{MANAGED}/policies/web", key_bits=384)
+    assert affected(running, "reused certificate keys") == [f"{CERTIFICATES}/web"]
+    write(running, f"{MANAGED}/policies/web", exportable=False, key_bits=256)
     assert has_key(running, "web/1")
     assert affected(running, KEYS) == [f"{CERTIFICATES}/web/{number}" for number in (1, 2, 3)]
     assert affected(running, RENEWALS) == MISSING_NAMES
