@@ -22,6 +22,8 @@ from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, no_effect
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
+from holdfast.core.plugin.helpers.crypto.x509_reader import NORMALIZED_BYTES_MAX
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument
 
@@ -121,7 +123,7 @@ class ClientCertificate:
     def __init__(self, chain: Sequence[str]) -> None:
         """Parse a PEM chain that begins with the client's certificate."""
         try:
-            self.certificate, *self.others = (x509.load_pem_x509_certificate(pem.encode()) for pem in chain)
+            self.certificate, *self.others = _load_chain(chain)
             subject = self.certificate.subject
             self.common_name = next(
                 (_text(attribute) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)), ""
@@ -166,10 +168,26 @@ class ClientCertificate:
         return name
 
 
+def _load_chain(chain: Sequence[str]) -> list[x509.Certificate]:
+    if sum(map(len, chain)) > NORMALIZED_BYTES_MAX:  # anyone can send a chain, so the limit applies to all of it
+        return [x509.load_pem_x509_certificate(pem.encode()) for pem in chain]
+    return [load_pem_certificates(pem)[0] for pem in chain]
+
+
+def needs_normalization(pem: str) -> bool:
+    """Return whether a text has a certificate that the library cannot load, and so neither can releases up to 0.6.0."""
+    try:
+        for block in _BLOCK.findall(pem):
+            x509.load_pem_x509_certificate(block.encode())
+    except UNREADABLE:
+        return True
+    return False
+
+
 def read(pem: str, field: str) -> list[x509.Certificate]:
     """Parse one or more PEM certificates. Raises InvalidArgument."""
     try:
-        certificates = [x509.load_pem_x509_certificate(block.encode()) for block in _BLOCK.findall(pem)]
+        certificates = [load_pem_certificates(block)[0] for block in _BLOCK.findall(pem)]
     except UNREADABLE:
         certificates = []
     if not certificates:

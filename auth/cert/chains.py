@@ -1,7 +1,8 @@
 """Builds and verifies the chain of a client certificate.
 
 cryptography's verifier follows the rules of browsers. It rejects version 1 certificates, Ed25519 signatures, critical
-policies and several forms of name constraint. Vault accepts these, so `_PathBuilder` verifies the chains that have one.
+policies, several forms of name constraint, and encodings that are not strict DER. Vault accepts these, so
+`_PathBuilder` verifies the chains that have one.
 """
 
 from __future__ import annotations
@@ -17,11 +18,14 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, rsa
+from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import verification
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from holdfast.auth.common.rejections import LoginRejected
+from holdfast.core.plugin.helpers.crypto.x509_loading import is_normalized
 from holdfast.core.plugin.helpers.crypto.x509_names import NAME_TYPES, extension_of, is_allowed, uri_host
+from holdfast.core.plugin.helpers.crypto.x509_reader import is_issued_by
 
 CHAIN_MAX = 16
 _DEPTH_MAX = 8
@@ -49,10 +53,8 @@ def verify_chain(leaf: x509.Certificate, others: Chain, trusted: Chain, now: dat
     issuers = {certificate.issuer.public_bytes() for certificate in (leaf, *others)}
     if not any(ca.subject.public_bytes() in issuers for ca in trusted):  # avoids needless signature checks
         raise LoginRejected("the certificate does not chain to a CA of the role")
-    policy = verification.PolicyBuilder().time(now).store(verification.Store(list(trusted))).max_chain_depth(_DEPTH_MAX)
-    policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
     with suppress(verification.VerificationError):
-        chain: Chain = policy.build_client_verifier().verify(leaf, list(others)).chain
+        chain = _verify_with_library(leaf, others, trusted, now)
         if _satisfies_name_constraints(chain):  # in Vault, an excluded email domain includes its subdomains
             return chain
     if any(map(_is_unusual, (leaf, *others, *trusted))) and _is_valid_leaf(leaf, now):
@@ -60,6 +62,15 @@ def verify_chain(leaf: x509.Certificate, others: Chain, trusted: Chain, now: dat
         if chain:
             return chain
     raise verification.VerificationError
+
+
+def _verify_with_library(leaf: x509.Certificate, others: Chain, trusted: Chain, now: datetime) -> Chain:
+    anchors = [ca for ca in trusted if not is_normalized(ca)]
+    if is_normalized(leaf) or not anchors:
+        raise verification.VerificationError
+    policy = verification.PolicyBuilder().time(now).store(verification.Store(anchors)).max_chain_depth(_DEPTH_MAX)
+    policy = policy.extension_policies(ca_policy=_OF_AUTHORITIES, ee_policy=_OF_CLIENTS)
+    return policy.build_client_verifier().verify(leaf, [ca for ca in others if not is_normalized(ca)]).chain
 
 
 def is_authority(certificate: x509.Certificate) -> bool:
@@ -73,6 +84,8 @@ def is_authority(certificate: x509.Certificate) -> bool:
 def has_signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     """Return whether a certificate has an issuer's name and signature."""
     try:
+        if is_normalized(certificate) or is_normalized(issuer):
+            return is_issued_by(certificate.public_bytes(Encoding.DER), issuer.public_bytes(Encoding.DER))
         certificate.verify_directly_issued_by(issuer)
     except (InvalidSignature, TypeError, UnsupportedAlgorithm, *UNREADABLE):
         return False
@@ -136,6 +149,7 @@ class _PathBuilder:
 def _is_unusual(certificate: x509.Certificate) -> bool:
     return (
         certificate.version is x509.Version.v1
+        or is_normalized(certificate)
         or _is_eddsa(certificate)
         or extension_of(certificate, x509.NameConstraints) is not None
         or any(item.critical and isinstance(item.value, _POLICIES) for item in certificate.extensions)

@@ -56,6 +56,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
+from holdfast.core.plugin.helpers.crypto.x509_loading import is_normalized, load_pem_certificates
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
@@ -207,10 +208,11 @@ async def fetch_next(
     async def refresh(name: str, listed: CrlMetadata) -> bool:
         with in_lane(listed.url):
             crl = parse_crl(await run_in_thread(fetch_crl, listed.url))
+        await _require_level(view, crl)
         metadata = build_crl_metadata(crl, listed.url, context.now, fail_open=listed.fail_open)
         if not listed.serials_only:  # an imported CRL has no issuer or date to compare
             existing = await _load_crl(view, name)
-            trusted = [x509.load_pem_x509_certificate(pem.encode()) for pem in await authorities(view)]
+            trusted = [load_pem_certificates(pem)[0] for pem in await authorities(view)]
             is_verified = check_successor(crl, existing, trusted)
             if not is_verified and crl.last_update_utc > context.now + SKEW:  # it would block every genuine one
                 raise Rejected("the fetched CRL is dated in the future, and no role has its CA: check the clocks")
@@ -272,6 +274,11 @@ def _inspect(context: AttentionContext, name: str, crl: CrlMetadata) -> list[Ite
 CHECK = check_records("crls/", CrlMetadata, _inspect)
 
 
+async def _require_level(view: StorageView, crl: x509.CertificateRevocationList) -> None:
+    if is_normalized(crl):
+        (await view.feature_level()).require(FeatureLevel.V0_7, "a CRL that is not strict DER")
+
+
 def _put(view: StorageView, name: str, found: x509.CertificateRevocationList, listed: CrlMetadata) -> None:
     view.put(f"crls/{name}", msgspec.msgpack.encode(listed))
     view.put(f"revoked/{name}", found.public_bytes(Encoding.DER))
@@ -293,6 +300,7 @@ class _Lists(Records[CrlMetadata]):
             raise InvalidArgument("set exactly one of crl and url", field="crl")
         with in_lane(url):
             parsed_crl = parse_crl(crl.encode() if crl else await ctx.compute(fetch_crl, check_http_url(url, "url")))
+        await _require_level(view, parsed_crl)
         listed = build_crl_metadata(parsed_crl, url, ctx.now, fail_open=ctx.data["fail_open"])
         _put(view, self.named(ctx), parsed_crl, listed)
         unverified_crls.delete(view, self.named(ctx))

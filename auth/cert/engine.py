@@ -306,6 +306,8 @@ class _CertRoles(Roles[Role]):
         role, warnings = await super().build_record(ctx, view, before)
         if role.ocsp_enabled and not role.ocsp_servers_override:  # with ocsp_fail_open, older releases would not check
             (await view.feature_level()).require(FeatureLevel.V0_4, "ocsp_enabled without ocsp_servers_override")
+        if bindings.needs_normalization(role.certificate):
+            (await view.feature_level()).require(FeatureLevel.V0_7, "a certificate that is not strict DER")
         return role, warnings
 
     async def to_response(self, ctx: HandlerContext, view: StorageView, record: Role) -> dict[str, Any]:

@@ -18,9 +18,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
+from holdfast.auth.cert.chains import has_signed
 from holdfast.auth.common.http_client import TIMEOUT_S, fetch
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin.bad_records import BadRecord
+from holdfast.core.plugin.helpers.crypto.x509_loading import build_ocsp_request, load_der_crl, load_pem_crl
 from holdfast.proto.errors import InvalidArgument, Rejected
 
 SKEW = timedelta(minutes=5)
@@ -95,7 +97,7 @@ def parse_crl(encoded: bytes) -> x509.CertificateRevocationList:
     try:
         if encoded[:1] != b"0" and b"-----BEGIN" not in encoded:
             encoded = base64.b64decode(encoded)
-        load = x509.load_pem_x509_crl if b"-----BEGIN" in encoded else x509.load_der_x509_crl
+        load = load_pem_crl if b"-----BEGIN" in encoded else load_der_crl
         crl = load(encoded)
         if any(extension.oid == ExtensionOID.DELTA_CRL_INDICATOR for extension in crl.extensions):
             raise InvalidArgument("delta CRLs are not supported: provide a complete CRL", field="crl")
@@ -107,7 +109,7 @@ def parse_crl(encoded: bytes) -> x509.CertificateRevocationList:
 def decode_stored_crl(stored: bytes) -> x509.CertificateRevocationList:
     """Parse a CRL from storage. Raises BadRecord."""
     try:
-        return x509.load_der_x509_crl(stored)
+        return load_der_crl(stored)
     except ValueError:
         raise BadRecord("a stored CRL does not parse", stored) from None
 
@@ -229,7 +231,7 @@ def is_good(
     trusted: responders besides the CA.
     max_age_s: the maximum age of a response's thisUpdate, or 0 for no limit before its nextUpdate.
     """
-    ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, hashes.SHA1()).build()  # noqa: S303
+    ocsp_request = build_ocsp_request(certificate, issuer, hashes.SHA1())  # noqa: S303
     headers = (("Content-Type", "application/ocsp-request"),)
     body = ocsp_request.public_bytes(Encoding.DER)
     # Some responders, such as Vault's, send an error for another CA's certificate with a 4xx status.
@@ -256,9 +258,7 @@ def is_good(
         for single_response in response.responses:
             if single_response.serial_number != certificate.serial_number:
                 continue
-            about = (
-                ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, single_response.hash_algorithm).build()
-            )
+            about = build_ocsp_request(certificate, issuer, single_response.hash_algorithm)
             if single_response.issuer_key_hash != about.issuer_key_hash:  # serial numbers are unique only per CA
                 continue
             status = single_response.certificate_status
@@ -294,10 +294,11 @@ def _check_signature(
 
 
 def _is_authorized_responder(responder: x509.Certificate, issuer: x509.Certificate, now: datetime) -> bool:
+    if not has_signed(issuer, responder):  # first, so that only the CA's own extensions are parsed
+        return False
     try:
-        responder.verify_directly_issued_by(issuer)  # first, so that only the CA's own extensions are parsed
         usage = responder.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    except (x509.ExtensionNotFound, ValueError, TypeError, InvalidSignature):
+    except (x509.ExtensionNotFound, ValueError, TypeError):
         return False
     is_current = responder.not_valid_before_utc <= now <= responder.not_valid_after_utc
     return is_current and ExtendedKeyUsageOID.OCSP_SIGNING in usage

@@ -28,6 +28,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_crl
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import effects, encoding, records
@@ -155,7 +156,7 @@ def _merge_crls(texts: Sequence[str], issuer_der: bytes) -> tuple[tuple[CrlEntry
     times: dict[int, set[int]] = {}
     for _, block in (found for text in texts for found in encoding.blocks(text, "crls")):
         try:
-            crl = x509.load_pem_x509_crl(block.encode())
+            crl = load_pem_crl(block.encode())
             if not crl.is_signature_valid(public_key):
                 raise InvalidArgument("crls contains a CRL that was not signed by the requested issuer", field="crls")
             for entry in crl:

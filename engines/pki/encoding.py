@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 
 from holdfast.core.plugin.helpers.crypto import x509_reader
+from holdfast.core.plugin.helpers.crypto.x509_loading import decode_block
 from holdfast.proto.errors import InvalidArgument
 
 PEM_BYTES_MAX = 256 * 1024
@@ -71,22 +72,11 @@ def read_first_certificate_der(text: str, field: str) -> bytes:
 def read_certificate_der(block: str, field: str) -> bytes:
     """Return the DER of a PEM certificate. Raise InvalidArgument unless `x509_reader` can read it."""
     try:
-        der = _decode_block(block)
+        der = decode_block(block)
         x509_reader.parse_certificate(der)
     except ValueError as error:
         raise InvalidArgument(f"{field} contains a certificate that cannot be parsed: {error}", field=field) from None
     return der
-
-
-def _decode_block(block: str) -> bytes:
-    """Return the content of a PEM block, without its headers. Raise ValueError if it is not base64."""
-    lines = block.split("-----")[2].splitlines()
-    try:
-        return base64.b64decode(
-            "".join(word for line in lines if ":" not in line for word in line.split()), validate=True
-        )
-    except ValueError:
-        raise ValueError("the PEM block is not valid base64") from None
 
 
 class Csr(NamedTuple):
@@ -105,7 +95,7 @@ def read_csr(text: str) -> Csr:
     try:
         if len(csr_blocks) != 1:
             raise ValueError("send exactly one block that begins with -----BEGIN CERTIFICATE REQUEST-----")
-        der = _decode_block(csr_blocks[0])
+        der = decode_block(csr_blocks[0])
         fields = x509_reader.parse_csr(der)
     except ValueError as error:
         raise InvalidArgument(f"csr is not a valid certificate signing request: {error}", field="csr") from None

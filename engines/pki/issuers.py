@@ -29,6 +29,7 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import (
     effects,
+    encoding_levels,
     hierarchy,
     keys,
     ledger,
@@ -177,6 +178,7 @@ async def import_bundle(ctx: HandlerContext, view: StorageView) -> Response:
             continue
         certificate = forms.read_certificate_der(block, field)
         check_is_ca(parse_certificate(certificate), field)
+        await encoding_levels.check_issuer(view, certificate)
         issuer_ids.append(await _store(ctx, view, certificate, ""))
     if not issuer_ids and not key_ids:
         raise InvalidArgument(f"{field} contains neither a certificate nor a private key", field=field)

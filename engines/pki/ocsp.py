@@ -14,7 +14,7 @@ from cryptography.x509 import ocsp
 
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
 from holdfast.core.plugin.context import run_without_thread
-from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
+from holdfast.core.plugin.helpers.crypto.x509_reader import hash_name_and_key, parse_certificate
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import freshness, keys, ledger, records
 from holdfast.engines.pki import x509_builder as certificates
@@ -86,12 +86,7 @@ async def _find_issuer(view: StorageView, request: ocsp.OCSPRequest, requested: 
 
 @functools.lru_cache(maxsize=2 * records.ISSUERS_MAX)
 def _hash_issuer(certificate: bytes, algorithm: Callable[[], hashes.HashAlgorithm]) -> tuple[bytes, bytes]:
-    """Return the hashes of a CA's name and key. The library computes the latter only as part of a request."""
-    name = hashes.Hash(algorithm())
-    name.update(names_of(certificate).subject)
-    parsed = parse_certificate(certificate)
-    request = ocsp.OCSPRequestBuilder().add_certificate(parsed, parsed, algorithm()).build()
-    return name.finalize(), request.issuer_key_hash
+    return hash_name_and_key(certificate, algorithm())
 
 
 def _sign_response(

@@ -17,6 +17,7 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import (
     encoding,
+    encoding_levels,
     hierarchy,
     issuers,
     keys,
@@ -87,6 +88,7 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     der = encoding.read_first_certificate_der(data["certificate"], "certificate")
     certificate = parse_certificate(der)
     issuers.check_is_ca(certificate, "certificate")
+    await encoding_levels.check_issuer(view, der)
     fingerprint = hierarchy.describe(der).key_fingerprint
     key_id = next((key_id for key_id, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
     urls = Urls(**{kind: data[kind] or () for kind in URLS}, templating=bool(data["enable_aia_url_templating"]))

@@ -16,7 +16,6 @@ from typing import Any
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from cryptography.hazmat.primitives.serialization import Encoding
 from OpenSSL import SSL, crypto
 
 from holdfast.gateways.http.settings import CIPHER_SUITES, ListenerSettings
@@ -201,15 +200,12 @@ class TlsSession:
         return self._ssl.get_alpn_proto_negotiated() == b"h2"
 
     def get_client_certificates(self) -> tuple[str, ...]:
-        """Return the client's unverified certificate chain in PEM, leaf first. A malformed chain counts as none."""
-        try:
-            leaf = self._ssl.get_peer_certificate(as_cryptography=True)
-            if leaf is None:
-                return ()
-            chain = [leaf, *(self._ssl.get_peer_cert_chain(as_cryptography=True) or ())]
-        except (ValueError, x509.InvalidVersion):
+        """Return the client's unverified certificate chain in PEM, leaf first. It need not be strict DER."""
+        leaf = self._ssl.get_peer_certificate()
+        if leaf is None:
             return ()
-        return tuple(certificate.public_bytes(Encoding.PEM).decode() for certificate in chain[:CHAIN_LENGTH_MAX])
+        chain = [leaf, *(self._ssl.get_peer_cert_chain() or ())]
+        return tuple(crypto.dump_certificate(crypto.FILETYPE_PEM, each).decode() for each in chain[:CHAIN_LENGTH_MAX])
 
     def decrypt(self, received: bytes) -> bytes:
         """Return the plaintext of all complete records. Raises TlsError.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 
-from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509 import ocsp
 
+from holdfast.core.plugin.helpers.crypto.x509_loading import build_ocsp_request, load_der_certificate
 from holdfast.engines.pki import records
 from holdfast.engines.pki.records import Certificate
 from holdfast.server.rollback.area import Area, for_each
@@ -69,9 +69,8 @@ async def _select_certificates(area: Area) -> dict[str, Certificate]:
 
 async def _fetch_status(area: Area, certificate: bytes, issuer: bytes) -> ocsp.OCSPCertStatus | None:
     """Return Vault's status of a certificate, or None if its response has none."""
-    load = x509.load_der_x509_certificate
     try:
-        request = ocsp.OCSPRequestBuilder().add_certificate(load(certificate), load(issuer), hashes.SHA256()).build()
+        request = build_ocsp_request(load_der_certificate(certificate), load_der_certificate(issuer), hashes.SHA256())
         response = await area.run.vault.query_ocsp(area.path, request.public_bytes(serialization.Encoding.DER))
         return ocsp.load_der_ocsp_response(response).certificate_status
     except ValueError:

@@ -5,8 +5,7 @@ A stored revocation is not enough: with `auto_rebuild`, Vault publishes it only 
 
 from __future__ import annotations
 
-from cryptography import x509
-
+from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_crl
 from holdfast.engines.pki import encoding, records, revocation
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import read_optional
@@ -51,6 +50,6 @@ async def _find_unlisted(area: Area) -> dict[str, set[int]]:
 async def _read_serials(area: Area, path: str) -> set[int]:
     pem = (await read_optional(area, path) or {}).get("crl") or ""
     try:
-        return {entry.serial_number for entry in x509.load_pem_x509_crl(pem.encode())}
+        return {entry.serial_number for entry in load_pem_crl(pem.encode())}
     except ValueError:  # Vault has no CRL for the issuer
         return set()

@@ -130,3 +130,13 @@ class Encoder:
         algorithm = self.algorithm()
         fields = (join(0xA0, b"\x02\x01\x02"), join(0x02, serial), algorithm, name, validity, name, _PUBLIC)
         return sign(sequence(*fields, join(0xA3, extensions)), algorithm)
+
+
+class FixedEncoder(Encoder):
+    """Uses the named oddities, and no others."""
+
+    def __init__(self, *oddities):
+        self.oddities = oddities
+
+    def choose(self, usual, **others):
+        return next((others[name] for name in self.oddities if name in others), usual)

@@ -6,9 +6,8 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import TypeVar
 
-from cryptography import x509
-
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, RecordCheck, Subject, check_records
+from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_certificates
 
 R = TypeVar("R")
 
@@ -28,6 +27,6 @@ def _first_expiry(bundle: str) -> datetime | None:
     """Return the earliest expiry of a certificate that has no successor with the same subject in the bundle."""
     if "-----BEGIN" not in bundle:
         return None
-    certificates = sorted(x509.load_pem_x509_certificates(bundle.encode()), key=lambda each: each.not_valid_after_utc)
+    certificates = sorted(load_pem_certificates(bundle), key=lambda each: each.not_valid_after_utc)
     latest = {certificate.subject: certificate.not_valid_after_utc for certificate in certificates}
     return min(latest.values())

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 from cryptography import x509
-from support.foreign_x509 import HOST, KEY_PEM, Encoder, sign
+from support.foreign_x509 import HOST, KEY_PEM, Encoder, FixedEncoder, sequence, sign
 from support.node.pki import WEB, parsed, pki
 
 from holdfast.core.plugin.helpers.crypto import asn1
@@ -97,3 +97,11 @@ async def test_name_that_changes_during_encoding_is_not_issued(monkeypatch):
     monkeypatch.setattr(x509_builder, "name_of", lambda _: x509.Name.from_rfc4514_string("CN=other.test"))
     with pytest.raises(InvalidArgument, match="cannot be encoded"):
         await node.ask("update", "pki/issue/r", {"common_name": HOST})
+
+
+async def test_csr_that_is_costly_to_normalize_is_rejected():
+    node = await pki()
+    version, name, *rest = asn1.split(asn1.split(FixedEncoder().csr())[0])
+    padded = sequence(asn1.join(asn1.SET) * 7000, *asn1.split(name))
+    with pytest.raises(InvalidArgument, match="malformed"):
+        await node.ask("update", "pki/sign/r", request(sign(sequence(version, padded, *rest))))

@@ -26,7 +26,7 @@ def use_role(trial: Trial) -> Iterator[Mismatch]:
     """Request a certificate without a TTL, and compare its lifetime, issuer and chain."""
     role = trial.stored
     issuer = _find_issuer(trial, role.get("issuer") or "default")
-    chain = _load(issuer.get("ca_chain") or [issuer["certificate"]])
+    chain = _load_cas(issuer.get("ca_chain") or [issuer["certificate"]])
     lifetime_s, parameters = _predict_lifetime(trial, issuer, chain[0])
     name = _choose_name(trial, chain)
     csr = _make_csr(role["key_type"], role.get("key_bits") or 0, name)
@@ -44,7 +44,7 @@ def sample(trial: Trial, use: Use) -> dict[str, Any]:
     """Return values for the parameters of a logged request."""
     role = trial.stored
     issuer = _find_issuer(trial, role.get("issuer") or "default")
-    chain = _load(issuer.get("ca_chain") or [issuer["certificate"]])
+    chain = _load_cas(issuer.get("ca_chain") or [issuer["certificate"]])
     if _predict_lifetime(trial, issuer, chain[0])[1] and "ttl" not in use.names:
         raise Skipped("by now, the certificate would outlive its issuer in Vault too")
     if use.action == "issue" and role["key_type"] == "any":
@@ -67,8 +67,8 @@ def use_issuer(trial: Trial) -> Iterator[Mismatch]:
         raise Skipped("it signs no CRL in Vault")
     if trial.mount.records.peek_field("config/crl", "disable"):
         raise Skipped("the mount's CRLs are disabled")
+    key: Any = _load_cas([trial.stored["certificate"]])[0].public_key()
     crl = x509.load_pem_x509_crl(trial.read(f"issuer/{trial.name}/crl")["crl"].encode())
-    key: Any = _load([trial.stored["certificate"]])[0].public_key()
     if not crl.is_signature_valid(key):
         yield Mismatch("issuer", "its certificate in Vault does not verify its CRL")
 
@@ -171,6 +171,15 @@ def generate_key(
     if key_type == "ed25519":
         return ed25519.Ed25519PrivateKey.generate()
     return ec.generate_private_key(_CURVES.get(bits, _CURVES[256]))
+
+
+def _load_cas(pems: Sequence[str]) -> list[x509.Certificate]:
+    try:
+        cas = _load(pems)
+        _ = [ca.extensions for ca in cas]  # the library reads them lazily
+    except ValueError:
+        raise Skipped("a certificate of its CAs is not strict DER, which only the server can read") from None
+    return cas
 
 
 def _load(pems: Sequence[str]) -> list[x509.Certificate]:

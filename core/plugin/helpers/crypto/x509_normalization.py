@@ -1,4 +1,4 @@
-"""Rewrites a certificate or CSR as strict DER with the same meaning, so that `cryptography` can read its fields.
+"""Rewrites a certificate, CSR or CRL as strict DER with the same meaning, so that `cryptography` can read it.
 
 The result keeps the original signature, which no longer matches. Every function raises ValueError for malformed input.
 """
@@ -39,6 +39,8 @@ LIBRARY_ERRORS = (
 
 VERSION = 0xA0
 """The tag of a certificate's first field, which version 1 omits."""
+
+_NAME_BYTES_MAX = 4096
 
 _EXTENSIONS = 0xA3
 _ATTRIBUTES = 0xA0
@@ -109,6 +111,16 @@ def normalize_csr(der: bytes) -> bytes:
     return join(SEQUENCE, body, _algorithm(algorithm), signature)
 
 
+def normalize_crl(der: bytes) -> bytes:
+    """Return a CRL whose issuer and signature algorithm are in strict DER."""
+    body, algorithm, signature = split(der)
+    fields = split(body)
+    version = fields.pop(0) if fields and fields[0][0] == INTEGER else b""
+    inner_algorithm, issuer, *rest = fields
+    body = join(SEQUENCE, version, _algorithm(inner_algorithm), _name(issuer), *rest)
+    return join(SEQUENCE, body, _algorithm(algorithm), signature)
+
+
 def _extension_request(extensions: bytes) -> bytes:
     return join(SEQUENCE, _EXTENSION_REQUEST, join(SET, extensions))
 
@@ -136,16 +148,21 @@ def _time(value: bytes) -> bytes:
 
 def _name(value: bytes) -> bytes:
     """Sort each component, and remove repeated attributes and empty components."""
+    if len(value) > _NAME_BYTES_MAX:
+        raise ValueError("a name is too long")
     components = [sorted(set(map(_name_attribute, split(component, SET)))) for component in split(value)]
     return join(SEQUENCE, *(join(SET, *attributes) for attributes in components if attributes))
 
 
 def _name_attribute(attribute: bytes) -> bytes:
-    """Convert text that its string type does not allow to UTF-8. A T61String is Latin-1, as OpenSSL reads it."""
+    """Convert text that its string type does not allow to UTF-8.
+
+    A T61String is Latin-1, unless the library reads it as UTF-8: a name must not depend on whether it was normalized.
+    """
     oid, value = split(attribute)
     tag = value[0]
     text = content(value, tag)
-    if tag == _T61_STRING and not text.isascii():
+    if tag == _T61_STRING and text.decode(errors="ignore").encode() != text:
         text = text.decode("latin-1").encode()
         tag = UTF8_STRING
     elif tag == _PRINTABLE_STRING and not _PRINTABLE.fullmatch(text):

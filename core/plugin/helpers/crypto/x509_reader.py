@@ -17,6 +17,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.x509 import ocsp
 
 from holdfast.core.plugin.helpers.crypto import asn1
 from holdfast.core.plugin.helpers.crypto.x509_normalization import (
@@ -64,6 +65,15 @@ def names_of(der: bytes) -> Names:
     return Names(issuer=issuer, subject=subject)
 
 
+def hash_name_and_key(der: bytes, algorithm: hashes.HashAlgorithm) -> tuple[bytes, bytes]:
+    """Return the hashes by which OCSP names a CA. The library computes that of the key only as part of a request."""
+    name = hashes.Hash(algorithm)
+    name.update(names_of(der).subject)
+    parsed = parse_certificate(der)
+    request = ocsp.OCSPRequestBuilder().add_certificate(parsed, parsed, algorithm).build()
+    return name.finalize(), request.issuer_key_hash
+
+
 def csr_subject(der: bytes) -> bytes:
     """Return the subject of a CSR, in its original encoding."""
     return asn1.split(_signed_part(der))[1]
@@ -75,13 +85,13 @@ def is_issued_by(der: bytes, ca_der: bytes) -> bool:
         return False
     parsed = parse_certificate(der)
     signed = parsed.tbs_certificate_bytes if _is_original(parsed, der) else _signed_part(der)
-    return _verify(parsed, signed, parse_certificate(ca_der).public_key())
+    return is_signature_valid(parsed, signed, parse_certificate(ca_der).public_key())
 
 
 def is_csr_signature_valid(parsed: x509.CertificateSigningRequest, der: bytes) -> bool:
     """Return whether a CSR's own key signed it. parsed: the result of `parse_csr(der)`."""
     signed = parsed.tbs_certrequest_bytes if _is_original(parsed, der) else _signed_part(der)
-    return _verify(parsed, signed, parsed.public_key())
+    return is_signature_valid(parsed, signed, parsed.public_key())
 
 
 def _parse(der: bytes, load: Callable[[bytes], Signed], normalize: Callable[[bytes], bytes]) -> Signed:
@@ -116,7 +126,7 @@ def _signed_part(der: bytes) -> bytes:
     return asn1.split(der)[0]
 
 
-def _verify(parsed: Signed, signed: bytes, key: Any) -> bool:
+def is_signature_valid(parsed: Any, signed: bytes, key: Any) -> bool:
     """Verify a signature. SHA-1 is accepted, because old roots and devices' CSRs have it, and MD5 is not."""
     try:
         digest: Any = parsed.signature_hash_algorithm

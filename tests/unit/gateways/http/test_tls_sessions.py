@@ -11,6 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.client_certificates import Authority, CertificateWithKey, certificate_of
+from support.foreign_x509 import KEY_PEM, FixedEncoder
 
 from holdfast.gateways.http import handshakes, tls
 from holdfast.gateways.http.settings import ListenerSettings
@@ -134,3 +135,11 @@ async def test_other_callbacks_run_between_the_steps_of_many_handshakes() -> Non
     await done.wait()
     queue.stop()
     assert order == ["step", "other", "step"]
+
+
+def test_a_client_certificate_that_is_not_strict_der_is_passed_on_unchanged(tmp_path: Path) -> None:
+    certificate = ssl.DER_cert_to_PEM_cert(FixedEncoder("ampersand", "unsorted", "explicit_false").ca())
+    (tmp_path / "client.pem").write_text(certificate + KEY_PEM)
+    client = client_context(tmp_path)
+    client.load_cert_chain(tmp_path / "client.pem")
+    assert shake_hands(server_context(tmp_path), client).certificates == (certificate,)
