@@ -1,14 +1,15 @@
-"""Builds CRLs from the ledger, on demand and on any node. Each is cached until its date or its CA's summary changes."""
+"""Builds CRLs from the ledger, on demand and on any node. Each is cached until its date or a summary changes."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Hashable
+from collections.abc import Collection, Hashable, Mapping
+from dataclasses import dataclass, field
 
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.replicas import read_without_retries, version_of
+from holdfast.core.plugin.replicas import RecordVersion, read_without_retries, version_of
 from holdfast.engines.pki import crl_encoding, freshness, hierarchy, ledger, records
 from holdfast.engines.pki.ledger import CLOCK_SKEW_S, Backdated, Revocations
 from holdfast.engines.pki.records import CrlSettings, Issuer
@@ -19,15 +20,19 @@ _COUNTER_BITS = 32
 """A CRL number is a Unix time followed by a counter of this size."""
 
 
-class CrlCache:
-    """A CA's revocation summary, and the latest CRL of each kind and issuer with the inputs that it was built from."""
+@dataclass
+class _Build:
+    """A CRL and what it depends on. der: empty until it is built."""
 
-    __slots__ = ("crls", "lock", "summary")
+    inputs: Hashable
+    der: bytes = b""
+    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    """CRLs are public: concurrent requests share one build."""
 
-    def __init__(self, record: bytes | None) -> None:
-        self.summary = records.decoded(Revocations, record) or Revocations()
-        self.crls: dict[tuple[bool, bytes], tuple[Hashable, bytes]] = {}
-        self.lock = asyncio.Lock()  # CRLs are public: concurrent requests share one build
+
+def _new_cache(_record: bytes | None) -> dict[tuple[bool, bytes], _Build]:
+    """Return a place for a CA's latest CRL of each kind and issuer, which the node's record cache holds."""
+    return {}
 
 
 async def load(ctx: HandlerContext, view: StorageView, *, delta: bool) -> bytes:
@@ -55,33 +60,58 @@ async def _resolve_signer(view: StorageView, reference: str) -> Issuer:
 async def _build(
     ctx: HandlerContext, view: StorageView, issuer: Issuer, settings: CrlSettings, *, delta: bool
 ) -> bytes:
-    """Return the CRL as of one summary. Later revocations change only the last page, which is read with the summary."""
+    """Return the CRL as of one moment. Later revocations change only the last pages, read with the summaries."""
     authority = issuer.authority
-    cache = await view.parsed(f"revoked/{authority}", CrlCache)
-    last = max(cache.summary.pages, 1)
-    last_page = None if settings.disabled else await ledger.read_page(view, authority, cache.summary, last)
-    template = await _plan(view, cache.summary, settings, int(ctx.now.timestamp()), delta=delta)
+    version = await version_of(view, "index")  # first, because reading a large record yields
+    cache = await view.parsed(f"revoked/{authority}", _new_cache)
+    summaries = await ledger.load_summaries(view, authority)
+    template = await _plan(view, summaries.values(), version, settings, int(ctx.now.timestamp()), delta=delta)
     since = await _find_delta_start(view, authority, template) if delta else 0
     slot = (delta, issuer.certificate)
-    inputs = (template, settings.disabled, issuer.revocation_algorithm)
-    async with cache.lock:
-        if slot in cache.crls and cache.crls[slot][0] == inputs:
-            return cache.crls[slot][1]
-        private = await records.load_private_key(view, issuer)
-        pages = []
-        for number in () if settings.disabled else range(1, last + 1):
-            page = last_page if number == last else await ledger.read_page(view, authority, cache.summary, number)
-            pages.append(crl_encoding.encode_page(page, since=since, until=template.this_update + CLOCK_SKEW_S))
-            await asyncio.sleep(0)
-        der = await ctx.compute(
-            crl_encoding.sign_pages, template, tuple(pages), issuer.certificate, private, issuer.revocation_algorithm
-        )
-        cache.crls[slot] = (inputs, der)
-        return der
+    inputs = (template, settings.disabled, issuer.revocation_algorithm, *summaries.values())
+    if slot not in cache or cache[slot].inputs != inputs:
+        cache[slot] = _Build(inputs)
+    build = cache[slot]
+    if build.der:
+        return build.der
+    listed = {} if settings.disabled else summaries
+    last_pages = {shard: await ledger.read_page(view, shard, one, one.last_page) for shard, one in listed.items()}
+    async with build.lock:
+        if not build.der:
+            private = await records.load_private_key(view, issuer)
+            pages = await _encode_pages(view, listed, last_pages, since, template.this_update + CLOCK_SKEW_S)
+            build.der = await ctx.compute(
+                crl_encoding.sign_pages, template, pages, issuer.certificate, private, issuer.revocation_algorithm
+            )
+    return build.der
+
+
+async def _encode_pages(
+    view: StorageView,
+    summaries: Mapping[str, Revocations],
+    last_pages: Mapping[str, bytes | None],
+    since: int,
+    until: int,
+) -> tuple[bytes, ...]:
+    pages = []
+    for shard, summary in summaries.items():
+        for number in range(1, summary.last_page + 1):
+            is_last = number == summary.last_page
+            page = last_pages[shard] if is_last else await ledger.read_page(view, shard, summary, number)
+            if page is not None:
+                pages.append(crl_encoding.encode_page(page, since=since, until=until))
+                await asyncio.sleep(0)
+    return tuple(pages)
 
 
 async def _plan(
-    view: StorageView, summary: Revocations, settings: CrlSettings, now_s: int, *, delta: bool
+    view: StorageView,
+    summaries: Collection[Revocations],
+    version: RecordVersion,
+    settings: CrlSettings,
+    now_s: int,
+    *,
+    delta: bool,
 ) -> CrlTemplate:
     """Return the dates and numbers of a CRL."""
     period = settings.expiry_s - settings.grace_s if settings.auto_rebuild else settings.expiry_s // 4
@@ -89,11 +119,10 @@ async def _plan(
     configured = ledger.not_ahead(settings.since, now_s)
     if configured == settings.since:
         base = max(base, configured)
-    version = await version_of(view, "index")
     floor = await freshness.load_floor(view, version, now_s)
-    date = max(base, configured, floor, ledger.not_ahead(summary.latest, now_s))
+    date = max(base, configured, floor, *(ledger.not_ahead(summary.latest, now_s) for summary in summaries))
     # A restore within the same second lowers the count, but raises the revision.
-    counter = (summary.count + version.revision) % (1 << _COUNTER_BITS)
+    counter = (sum(summary.count for summary in summaries) + version.revision) % (1 << _COUNTER_BITS)
     return CrlTemplate(
         entries=(),
         this_update=date - CLOCK_SKEW_S,

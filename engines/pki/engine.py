@@ -389,7 +389,9 @@ _CERTIFICATES = (
         update=_VERBATIM,
     ),
     _path(
-        "revoke", "Revokes certificates.", update=_signing(revoking.revoke, "Revoke a certificate.", revoking.REVOKE)
+        "revoke",
+        "Revokes certificates.",
+        update=OperationSpec(revoking.revoke, "Revoke a certificate.", revoking.REVOKE, serialize=revoking.select_lock),
     ),
     _path(
         "revoke-with-key",

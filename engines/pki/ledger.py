@@ -1,7 +1,10 @@
 """The revocations of each CA, from which CRLs and OCSP responses derive.
 
 A certificate's identity is its CA (`hierarchy.Facts.authority`) and its serial number. `publish` is the only writer of
-a revocation. It updates the certificate's record, which OCSP reads, and the CA's last page, so neither grows in cost.
+a revocation. It updates the certificate's record, which OCSP reads, and one last page, so neither grows in cost.
+
+A shard is a summary and its pages. A CA's first shard has the CA's name. From feature level 6, a CA with many
+revocations has further shards, so that concurrent revocations write different records and can share a commit.
 """
 
 from __future__ import annotations
@@ -21,6 +24,12 @@ from holdfast.engines.pki.records import Certificate, Issuer, Record
 
 PAGE_SIZE = 500
 """The maximum number of revocation entries in a page."""
+
+SHARDS = 16
+"""How many further shards a CA can have. It is part of the stored format."""
+
+SHARDING_CHANGES_MIN = 64
+"""They exist only after this many changes of the first, so that a small CRL reads one. Also part of the format."""
 
 CLOCK_SKEW_S = 30
 """The clock skew that is tolerated without a CRL being rejected or a delta CRL missing entries."""
@@ -45,11 +54,16 @@ REASONS = {
 
 
 class Revocations(Record, frozen=True, kw_only=True):
-    """A CA's revocation summary: the number of pages, a change counter and the Unix time of the last change."""
+    """A shard's summary: the number of pages, a change counter and the Unix time of the last change."""
 
     pages: int = 0
     count: int = 0
     latest: int = 0
+
+    @property
+    def last_page(self) -> int:
+        """The number of the only page that can gain entries."""
+        return max(self.pages, 1)
 
 
 class RevocationPage(Record, frozen=True, kw_only=True):
@@ -134,20 +148,41 @@ async def publish(view: StorageView, record: Certificate, now: datetime) -> Cert
         record = msgspec.structs.replace(record, reason=0)
     await _store(view, serial, record)
     now_s = int(now.timestamp())
-    summary = await load_summary(view, record.authority)
-    number = max(summary.pages, 1)
-    page = decode_page(await read_page(view, record.authority, summary, number))
+    shard = await _select_shard(view, record, serial, now_s)
+    summary = await load_summary(view, shard)
+    number = summary.last_page
+    page = decode_page(await read_page(view, shard, summary, number))
     if len(page.taken) >= PAGE_SIZE:
         number += 1
         page = RevocationPage()
     key = serial.to_bytes(20)
     reasons = {**page.reasons, key: record.reason} if record.reason else page.reasons
     page = RevocationPage(taken=(*page.taken, (key, record.revoked, record.expires)), reasons=reasons)
-    records.save(view, f"taken/{record.authority}/{number}", page)
-    _save_change(view, record.authority, msgspec.structs.replace(summary, pages=number), now_s)
+    records.save(view, f"taken/{shard}/{number}", page)
+    _save_change(view, shard, msgspec.structs.replace(summary, pages=number), now_s)
     if record.revoked < now_s:
         records.save(view, f"upkeep/backdated/{record.authority}", Backdated(published=now_s))
     return record
+
+
+async def _select_shard(view: StorageView, record: Certificate, serial: int, now_s: int) -> str:
+    if record.authority == UNASSIGNED:  # its review watches one summary
+        return record.authority
+    if record.revoked < now_s:  # imports and merges publish many in one transaction
+        return record.authority
+    further = _further_shards(record.authority, await load_summary(view, record.authority))
+    return further[serial % SHARDS] if further and await view.feature_level() >= FeatureLevel.V0_7 else record.authority
+
+
+def _further_shards(authority: str, first: Revocations) -> list[str]:
+    """Return the names of a CA's further shards. The first needs a page, which would show the loss of its summary."""
+    is_sharded = first.pages and first.count >= SHARDING_CHANGES_MIN
+    return [f"{authority}.{number}" for number in range(SHARDS)] if is_sharded else []
+
+
+def authority_of(shard: str) -> str:
+    """Return the CA that a shard belongs to."""
+    return shard.partition(".")[0]
 
 
 async def _store(view: StorageView, serial: int, record: Certificate) -> None:
@@ -172,9 +207,15 @@ async def _load_others(view: StorageView, serial: int) -> tuple[Certificate, ...
 
 async def renew(view: StorageView, authority: str, now_s: int) -> None:
     """Make every node build a new CRL for a CA, dated now."""
-    summary = await load_summary(view, authority)
-    decode_page(await read_page(view, authority, summary, 1))  # a new summary must not hide that the old one is lost
-    _save_change(view, authority, summary, now_s)
+    for shard, summary in (await load_summaries(view, authority)).items():
+        if shard == authority or summary.latest > now_s:
+            await _renew_shard(view, shard, now_s)
+
+
+async def _renew_shard(view: StorageView, shard: str, now_s: int) -> None:
+    summary = await load_summary(view, shard)
+    decode_page(await read_page(view, shard, summary, 1))  # a new summary must not hide that the old one is lost
+    _save_change(view, shard, summary, now_s)
 
 
 def not_ahead(stored: int, now_s: int) -> int:
@@ -182,14 +223,14 @@ def not_ahead(stored: int, now_s: int) -> int:
     return stored if stored <= now_s + CLOCK_SKEW_S else now_s
 
 
-def _save_change(view: StorageView, authority: str, summary: Revocations, now_s: int) -> None:
+def _save_change(view: StorageView, shard: str, summary: Revocations, now_s: int) -> None:
     latest = max(now_s, not_ahead(summary.latest, now_s))
-    records.save(view, f"revoked/{authority}", Revocations(pages=summary.pages, count=summary.count + 1, latest=latest))
+    records.save(view, f"revoked/{shard}", Revocations(pages=summary.pages, count=summary.count + 1, latest=latest))
 
 
 async def unlist_expired(view: StorageView, page_name: str, before: int, now_s: int) -> int:
     """Remove a page's certificates that expired before a Unix time, with their records. Return how many."""
-    authority = page_name.partition("/")[0]
+    shard = page_name.partition("/")[0]
     page = decode_page(await view.get(f"taken/{page_name}"))
     expired = [serial for serial, _, expires in page.taken if expires < before]
     if not expired:
@@ -197,9 +238,9 @@ async def unlist_expired(view: StorageView, page_name: str, before: int, now_s: 
     remaining = tuple(entry for entry in page.taken if entry[2] >= before)
     reasons = {serial: page.reasons[serial] for serial, _, _ in remaining if serial in page.reasons}
     records.save(view, f"taken/{page_name}", RevocationPage(taken=remaining, reasons=reasons))
-    await renew(view, authority, now_s)
+    await _renew_shard(view, shard, now_s)
     for serial in expired:
-        await _delete_record(view, authority, int.from_bytes(serial))
+        await _delete_record(view, authority_of(shard), int.from_bytes(serial))
     return len(expired)
 
 
@@ -215,17 +256,29 @@ async def _delete_record(view: StorageView, authority: str, serial: int) -> None
         view.delete(f"same-serial/{name}")
 
 
-async def load_summary(view: StorageView, authority: str) -> Revocations:
-    """Return a CA's revocation summary."""
-    return await records.find(view, f"revoked/{authority}", Revocations) or Revocations()
+async def load_summary(view: StorageView, shard: str) -> Revocations:
+    """Return a shard's summary."""
+    return _decode_summary(await view.get(f"revoked/{shard}"))
 
 
-async def read_page(view: StorageView, authority: str, summary: Revocations, number: int) -> bytes | None:
+async def load_summaries(view: StorageView, authority: str) -> dict[str, Revocations]:
+    """Return the summary of each shard of a CA, through the cache."""
+    summaries = {authority: await view.parsed(f"revoked/{authority}", _decode_summary)}
+    for shard in _further_shards(authority, summaries[authority]):
+        summaries[shard] = await view.parsed(f"revoked/{shard}", _decode_summary)
+    return summaries
+
+
+def _decode_summary(stored: bytes | None) -> Revocations:
+    return records.decoded(Revocations, stored) or Revocations()
+
+
+async def read_page(view: StorageView, shard: str, summary: Revocations, number: int) -> bytes | None:
     """Return a stored page. Raises BadRecord if the summary disagrees, because a CRL would then omit revocations."""
-    page = await view.get(f"taken/{authority}/{number}")
+    page = await view.get(f"taken/{shard}/{number}")
     if page is None and number <= summary.pages:
         raise MissingRecord("a page of a CA's revocations is missing")
-    if page is not None and not summary.pages and await view.get(f"revoked/{authority}") is None:
+    if page is not None and not summary.pages and await view.get(f"revoked/{shard}") is None:
         raise MissingRecord("the summary of a CA's revocations is missing")
     return page
 
@@ -237,7 +290,7 @@ def decode_page(stored: bytes | None) -> RevocationPage:
 
 async def scan_entries(view: StorageView, authority: str) -> AsyncIterator[tuple[int, int]]:
     """Yield the serial number and the expiry of each certificate that a CA has revoked."""
-    summary = await load_summary(view, authority)
-    for number in range(1, max(summary.pages, 1) + 1):
-        async for serial, _, expires in paced(decode_page(await read_page(view, authority, summary, number)).taken):
-            yield int.from_bytes(serial), expires
+    for shard, summary in (await load_summaries(view, authority)).items():
+        for number in range(1, summary.last_page + 1):
+            async for serial, _, expires in paced(decode_page(await read_page(view, shard, summary, number)).taken):
+                yield int.from_bytes(serial), expires

@@ -13,6 +13,7 @@ from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import Format
+from holdfast.core.plugin.replicas import read_without_retries
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import (
     encoding,
@@ -51,6 +52,12 @@ REVOKE_WITH_KEY: Mapping[str, Field] = {
         value_format=Format.MULTILINE,
     ),
 }
+
+
+async def select_lock(ctx: HandlerContext, view: StorageView) -> str:  # noqa: ARG001
+    """Queue the revocations of one shard before they are evaluated, which saves each a lost conflict."""
+    serial = encoding.read_serial(ctx.data["serial_number"] or "")
+    return "" if serial is None else f"revoke/{serial % ledger.SHARDS}"
 
 
 async def revoke(ctx: HandlerContext, view: StorageView) -> Response:
@@ -129,14 +136,18 @@ async def revoke_leased_certificate(context: LeaseContext, view: StorageView) ->
 
 async def list_revoked(ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG001
     """List the serial numbers of revoked certificates."""
-    serials: set[str] = set()
-    names = [name for folder in ("revoked", "taken") async for name in scan(view, folder)]  # either may be lost
-    for authority in dict.fromkeys(name.removesuffix("/") for name in names):
-        async for serial, _ in ledger.scan_entries(view, authority):
-            serials.add(encoding.format_serial(serial))
-    if not serials:
+    if not (serials := await read_without_retries(view, _load_serials(view))):
         raise NotFound("no certificates are revoked")
     return Response(data={"keys": sorted(serials)})
+
+
+async def _load_serials(view: StorageView) -> set[str]:
+    serials: set[str] = set()
+    names = [name for folder in ("revoked", "taken") async for name in scan(view, folder)]  # either may be lost
+    for authority in dict.fromkeys(ledger.authority_of(name.removesuffix("/")) for name in names):
+        async for serial, _ in ledger.scan_entries(view, authority):
+            serials.add(encoding.format_serial(serial))
+    return serials
 
 
 async def revoked_serials(view: StorageView, issuer: Issuer, *, valid_at: float) -> set[int]:

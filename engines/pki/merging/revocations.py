@@ -21,7 +21,7 @@ async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
         page = records.decoded(ledger.RevocationPage, record) if path.startswith(_PAGES) else None
         async for encoded_serial, _, _ in paced(page.taken if page else ()):
             serial = int.from_bytes(encoded_serial)
-            certificate = await ledger.find(histories.other, path.split("/")[1], serial)
+            certificate = await ledger.find(histories.other, ledger.authority_of(path.split("/")[1]), serial)
             if certificate is not None and certificate.revoked:
                 yield ChangedObject(
                     name=f"{certificate.authority}/{serial}",

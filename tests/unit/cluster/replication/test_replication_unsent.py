@@ -154,7 +154,12 @@ async def test_a_version_from_another_fork_is_not_replaced_although_it_predates_
     assert [await get(paris, "secret/x", version=n) for n in (newest - 1, newest)] == ["another fork", "unsent"]
 
 
-async def test_certificates_that_either_cluster_revoked_stay_on_the_crl() -> None:
+@pytest.mark.parametrize("is_sharded", [False, True])
+async def test_certificates_that_either_cluster_revoked_stay_on_the_crl(
+    monkeypatch: pytest.MonkeyPatch, is_sharded: bool
+) -> None:
+    if is_sharded:
+        monkeypatch.setattr("holdfast.engines.pki.ledger.SHARDING_CHANGES_MIN", 1)
     sites = await Failover.start()
     london, paris = sites.london, sites.paris
     await london.ask("update", "sys/mounts/pki", {"type": "pki"})

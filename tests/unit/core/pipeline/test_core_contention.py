@@ -17,8 +17,8 @@ async def test_concurrent_revocations_queue_for_the_shared_record() -> None:
     node = await pki()
     issued = [await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(CERTIFICATES)]
     before = len(node.consensus.proposed)
-    serials = [{"serial_number": response["serial_number"]} for response in issued]
-    await asyncio.gather(*(node.ask("update", "pki/revoke", serial) for serial in serials))
+    bodies = [{"certificate": response["certificate"]} for response in issued]  # a serial_number would take a lock
+    await asyncio.gather(*(node.ask("update", "pki/revoke", body) for body in bodies))
     assert len(await crl(node)) == CERTIFICATES
     assert len(node.consensus.proposed) - before < 2 * CERTIFICATES, "a write loses at most one conflict"
 
@@ -26,7 +26,8 @@ async def test_concurrent_revocations_queue_for_the_shared_record() -> None:
 async def test_new_writes_do_not_overtake_a_slow_queued_write(monkeypatch: pytest.MonkeyPatch) -> None:
     node = await pki()
     issued = [await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(CERTIFICATES)]
-    slow, *others = (response["serial_number"] for response in issued)
+    certificates = {response["serial_number"]: response["certificate"] for response in issued}
+    slow, *others = certificates
     record_revocation, slow_evaluations = revocation.record_revocation, []
 
     async def record_slowly(view: StorageView, *arguments: Any) -> Any:
@@ -40,9 +41,21 @@ async def test_new_writes_do_not_overtake_a_slow_queued_write(monkeypatch: pytes
 
     async def revoke(*serials: str) -> None:
         for serial in serials:
-            await node.ask("update", "pki/revoke", {"serial_number": serial})
+            await node.ask("update", "pki/revoke", {"certificate": certificates[serial]})
 
     monkeypatch.setattr(revocation, "record_revocation", record_slowly)
     await asyncio.gather(revoke(slow), revoke(*others))
     assert len(await crl(node)) == CERTIFICATES
     assert len(slow_evaluations) == 2
+
+
+async def test_revocations_of_a_sharded_ca_lose_no_conflict(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ledger, "SHARDING_CHANGES_MIN", 1)
+    node = await pki()
+    issued = [await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(CERTIFICATES)]
+    first, *others = ({"serial_number": response["serial_number"]} for response in issued)
+    await node.ask("update", "pki/revoke", first)
+    before = len(node.consensus.proposed)
+    await asyncio.gather(*(node.ask("update", "pki/revoke", body) for body in others))
+    assert len(node.consensus.proposed) - before == len(others)
+    assert len(await crl(node)) == CERTIFICATES

@@ -10,11 +10,11 @@ from support.ca_histories.material import DAY_S, Party, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
 from support.feature_levels import set_level
 from support.node.attention import edit_mount
-from support.node.pki import crl, empty_pki, import_ca, issued, pki, run_periodic_work
+from support.node.pki import crl, crl_number, empty_pki, import_ca, issued, pki, run_periodic_work
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.pki import crl_encoding, hierarchy, ledger, reconciliation, records
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 
 async def node_and_ca():
@@ -178,7 +178,12 @@ async def test_rotated_crl_has_its_whole_lifetime():
         assert (await crl(node)).next_update_utc.timestamp() == node.time + 3 * DAY_S
 
 
-async def test_crl_is_built_once_while_certificates_are_revoked(monkeypatch):
+async def read_revoked_list(node):
+    return (await node.ask("list", "pki/certs/revoked"))["keys"]
+
+
+@pytest.mark.parametrize("read", [crl, read_revoked_list])
+async def test_revocations_are_read_once_while_certificates_are_revoked(monkeypatch, read):
     monkeypatch.setattr(ledger, "PAGE_SIZE", 2)
     node, ca = await node_and_ca()
     for _ in range(3):
@@ -191,7 +196,7 @@ async def test_crl_is_built_once_while_certificates_are_revoked(monkeypatch):
         return await read_page(view, authority, summary, number)
 
     monkeypatch.setattr(ledger, "read_page", revoke_and_read)
-    assert [len(await crl(node)) for _ in range(2)] == [3, 4]
+    assert [len(await read(node)) for _ in range(2)] == ([3, 4] if read is crl else [4, 4])
 
 
 @pytest.mark.parametrize(("key_type", "algorithm"), [("rsa", ""), ("rsa", "SHA384WithRSAPSS"), ("ed25519", "")])
@@ -253,3 +258,58 @@ async def test_other_tasks_run_between_the_pages_of_a_crl(monkeypatch):
     monkeypatch.setattr(crl_encoding, "encode_page", record_and_encode)
     assert len(x509.load_pem_x509_crl((await node.respond("read", "pki/crl/pem")).raw.body)) == 5000
     assert events == ["page", "other"] * 10
+
+
+async def list_shards(node):
+    async with edit_mount(node, "pki/") as view:
+        return sorted(await view.list("revoked", limit=100))
+
+
+@pytest.mark.parametrize(("level", "shards"), [(FeatureLevel.V0_6, 1), (FeatureLevel.V0_7, 1 + ledger.SHARDS)])
+async def test_large_ledger_is_sharded_from_level_6_and_publishes_each_revocation(level, shards):
+    node, ca = await node_with_entries(1000)
+    await set_level(node, level)
+    numbers = []
+    for serial in range(2000, 2020):
+        leaf = ca.issue(serial)
+        await asyncio.gather(revoke(node, leaf), revoke(node, leaf))
+        assert await verdict(node, leaf) == REVOKED
+        numbers.append(crl_number(await crl(node)))
+    assert numbers == sorted(set(numbers))
+    assert len(await list_shards(node)) == shards
+    assert len(await crl(node)) == len(await crl(node, "crl/delta")) == len(await read_revoked_list(node)) == 1020
+
+
+async def test_tidy_removes_the_entry_and_the_record_of_a_further_shard():
+    node, ca = await node_with_entries(1000)
+    expiring = ca.issue(days=1)
+    for leaf in (expiring, ca.issue()):
+        await revoke(node, leaf)
+    node.time += 5 * DAY_S
+    await node.ask("update", "pki/tidy", {"tidy_revoked_certs": True})
+    await run_periodic_work(node)
+    assert len(await crl(node)) == len((await node.ask("list", "pki/certs"))["keys"]) == 1
+
+
+async def test_rotation_repairs_the_future_time_of_a_further_shard():
+    node, ca = await node_with_entries(1000)
+    node.time += DAY_S
+    await revoke(node, ca.issue())
+    node.time -= DAY_S
+    await node.ask("read", "pki/crl/rotate")
+    await run_periodic_work(node)
+    node.time += 60
+    repaired = await crl(node)
+    node.time += 60
+    assert await crl(node) == repaired
+
+
+@pytest.mark.parametrize("lost", ["revoked/{0}", "revoked/{1}", "taken/{1}/1"])
+async def test_no_crl_is_signed_without_a_record_of_a_shard(lost):
+    node, ca = await node_with_entries(1000)
+    await revoke(node, ca.issue())
+    shards = await list_shards(node)
+    async with edit_mount(node, "pki/") as view:
+        view.delete(lost.format(*shards))
+    with pytest.raises(HoldfastError, match="missing"):
+        await crl(node)
