@@ -150,10 +150,19 @@ def _is_unusual(certificate: x509.Certificate) -> bool:
     return (
         certificate.version is x509.Version.v1
         or is_normalized(certificate)
+        or certificate.serial_number.bit_length() >= 160
+        or _has_early_generalized_time(certificate)
         or _is_eddsa(certificate)
         or extension_of(certificate, x509.NameConstraints) is not None
         or any(item.critical and isinstance(item.value, _POLICIES) for item in certificate.extensions)
     )
+
+
+def _has_early_generalized_time(certificate: x509.Certificate) -> bool:
+    """Return whether a year before 2050 is written with four digits, which RFC 5280 forbids."""
+    times = (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+    signed = certificate.tbs_certificate_bytes
+    return any(time.year < 2050 and f"{time:%Y%m%d%H%M%S}Z".encode() in signed for time in times)
 
 
 def _is_eddsa(certificate: x509.Certificate) -> bool:

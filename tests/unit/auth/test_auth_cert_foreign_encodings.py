@@ -19,7 +19,16 @@ from holdfast.engines.pki import PkiEngine
 from holdfast.engines.pki.encoding import pem
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
-ODDITIES = ["latin_1", "ampersand", "unsorted", "explicit_false", "null_parameters", "explicit_minimum"]
+ODDITIES = [
+    "latin_1",
+    "ampersand",
+    "unsorted",
+    "explicit_false",
+    "null_parameters",
+    "explicit_minimum",
+    "long_serial",
+    "generalized_time",
+]
 
 
 async def node_with_ca(*oddities):
