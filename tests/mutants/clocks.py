@@ -53,6 +53,11 @@ MUTANTS = (
         "wall_clock_hold_lost_in_an_election",
         "a leader that was down during a step of the time purges at once",
         Edit("server/clock_sync.py", "ClockSync._serve", "query.hold is not None and not self.has_time()", "False"),
-        ("tests/unit/server/test_server_clock.py",),
+        (
+            (
+                "tests/unit/server/test_server_clock.py"
+                "::test_leader_that_was_down_takes_over_the_hold_of_its_followers_and_can_end_it"
+            ),
+        ),
     ),
 )
