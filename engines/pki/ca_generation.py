@@ -13,7 +13,7 @@ from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
-from holdfast.engines.pki import ca_subject, issuers, keys, name_constraints, records
+from holdfast.engines.pki import ca_subject, encoding_levels, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki import x509_builder as certificates
@@ -283,6 +283,7 @@ async def sign_intermediate(ctx: HandlerContext, view: StorageView) -> Response:
         plan = msgspec.structs.replace(plan, names=_names({**data, "common_name": ""}))
         certificate = await ctx.compute(certificates.sign, plan, authority)
         name_constraints.check(certificate, issuer, ctx.now)
+    await encoding_levels.check_issuer(view, certificate)
     _store_certificate(view, plan, certificate, issuer_id, issuer)
     body = format_certificate(data, certificate, issuer, None)
     encode = forms.to_base64 if data["format"] == "der" else forms.pem

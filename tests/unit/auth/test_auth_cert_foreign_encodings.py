@@ -117,6 +117,7 @@ async def test_what_an_earlier_release_cannot_load_needs_level_6():
         "auth/cert/crls/main": {"crl": await read_crl(node)},
         "pki/config/ca": {"pem_bundle": pem(FixedEncoder("latin_1").ca())},
         "pki/managed/import/web": {"bundle": KEY_PEM + ca},
+        "pki/root/sign-intermediate": {"csr": pem(FixedEncoder().csr(), "CERTIFICATE REQUEST")},
     }
     await set_level(node, FeatureLevel.V0_6)
     for path, data in writes.items():
