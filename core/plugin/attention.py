@@ -43,7 +43,6 @@ class Kind(enum.StrEnum):
     MOUNT = enum.auto()
     DEPENDENCY = enum.auto()
     TASK = enum.auto()
-    TRANSFORMATION = enum.auto()
 
 
 class Reason(enum.StrEnum):

@@ -70,7 +70,7 @@ async def _inspect(_: AttentionContext, view: StorageView, name: str) -> AsyncIt
     if transformation is None or transformation.type != FPE:
         return
     if problem := await _find_problem(view, transformation):
-        yield Item(Subject.listed(Kind.TRANSFORMATION, path), Reason.IRREVERSIBLE, detail=problem)
+        yield Item(Subject.listed(Kind.KEY, path), Reason.IRREVERSIBLE, detail=problem)
 
 
 async def _find_problem(view: StorageView, transformation: Transformation) -> str:

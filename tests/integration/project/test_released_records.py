@@ -32,7 +32,6 @@ GATED: dict[str, str] = {
     "cluster.seal.providers.records:PreviousWrap": "`ProviderWraps.enrol` replaces no wrap below level 6",
     "cluster.seal.providers.records:ProviderRecord.previous": "`ProviderWraps.enrol` replaces no wrap below level 6",
     "engines.ssh.authorities:Authority.name": "the issuer routes write nothing below level 6",
-    "core.plugin.attention:Subject.kind": "only the subjects of passwords are stored, and none is a transformation",
     "core.plugin.helpers.crypto.totp:Key.created": "`creation_time` is unset below level 6",
     "core.plugin.helpers.crypto.totp:Key.enabled": "the parameter and the flags that set it need level 6",
     "engines.pki.managed.model:Version.is_adopted": "adopt_keys is rejected below level 6",
