@@ -41,14 +41,15 @@ NOT_COMPARED = {
     "ldap/static-role/*": "skip_import_rotation",
     "pki/config/auto-tidy": "tidy_revocation_list",
     "ssh/config/ca": "generate_signing_key key_bits key_type",
-    "ssh/roles/*": "key_bits",
-    "totp/keys/*": "exported generate key key_size qr_size skew url",
+    "ssh/roles/*": "issuer_ref key_bits",  # Vault lacks issuer_ref
+    "totp/keys/*": "enabled exported generate key key_size qr_size skew url",  # Vault lacks enabled
     "transit/keys/*": "context parameter_set",
     # Vault has no such setting, or has it at another path.
     "auth/kerberos/config": "alias_metadata token_bound_cidrs token_explicit_max_ttl token_max_ttl"
     " token_no_default_policy token_num_uses token_period token_policies token_ttl token_type",
     "auth/radius/config": "require_message_authenticator",
     "database/config/*": "plugin_version",
+    "identity/oidc/provider/*": "keep_session",
 }
 
 NOT_IN_CATALOG = (
@@ -56,6 +57,7 @@ NOT_IN_CATALOG = (
     *("*-whitelist", "*-blacklist", "identity/mfa/method/totp"),  # second paths
     *("identity/*/id/*", "identity/*/name/*"),  # entities and groups have their own comparison
     *("*/config/bearer", "*/config/recovery", "transform/*", "transit/versions/*"),  # not imported
+    *("ssh/issuer/*", "ssh/config/issuers"),  # only the default is imported, and compared at config/ca
     *("pki/acme/mgmt/*", "sys/quotas/lease-count/*"),  # listed as not compared
 )
 
