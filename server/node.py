@@ -217,7 +217,8 @@ class Node:
         """Resolved when the node must stop immediately (fail-stop)."""
         self._is_stopping = False
 
-        self._purge_hold = PurgeHold(self._data_dir, self._runtime)  # before opening the journal changes its dates
+        # It reads the journal's dates, which opening the journal changes.
+        self._purge_hold = PurgeHold(self._data_dir, self._runtime, self._check_data_folder)
         self._open_data_folder()
         self._connect_peers()
         self._join_consensus()
@@ -253,6 +254,9 @@ class Node:
             self._home = RocksHome.open(self._data_dir / "state")
             self._held.callback(self._home.close)
             undo.pop_all()
+
+    def _check_data_folder(self) -> None:
+        self._folder.check()
 
     def _connect_peers(self) -> None:
         """Create the metrics, load the certificates and set up the peer network."""

@@ -7,6 +7,7 @@ restarts and elections without an entry in the log, also on a secondary.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
@@ -14,7 +15,7 @@ import structlog
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import go_duration
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import FailedPrecondition, StorageFailed
 from holdfast.server.pki import replace_file
 from holdfast.storage.decoding import MALFORMED
 
@@ -59,7 +60,9 @@ def _find_last_write_s(directory: Path) -> float | None:
 class PurgeHold:
     """One node's view of the hold. runtime: has the cluster's time, which `check`, `adopt` and `save` need."""
 
-    def __init__(self, data_dir: Path, runtime: Runtime) -> None:
+    def __init__(self, data_dir: Path, runtime: Runtime, check_folder: Callable[[], None] = lambda: None) -> None:
+        """check_folder: raises StorageFailed if the data directory is no longer this node's."""
+        self._check_folder = check_folder
         self._file = data_dir / FILE
         self._runtime = runtime
         self._hold: Hold | None = None
@@ -144,9 +147,13 @@ class PurgeHold:
                 return
             self._saved = state
             try:
-                await asyncio.to_thread(replace_file, self._file, msgspec.json.encode(state), mode=0o600)
-            except FailedPrecondition as error:
+                await asyncio.to_thread(self._write, state)
+            except (FailedPrecondition, StorageFailed) as error:
                 _log.warning("cluster_time_not_saved", problem=error.message)
+
+    def _write(self, state: _Saved) -> None:
+        self._check_folder()
+        replace_file(self._file, msgspec.json.encode(state), mode=0o600)
 
     def _is_outdated(self, state: _Saved) -> bool:
         if self._saved is None or (self._saved.hold is None) != (state.hold is None):

@@ -101,7 +101,8 @@ class SimulatedNode(Node):
             super().__init__(config, runtime)
 
     def _open_data_folder(self) -> None:
-        self._held, self._folder = ExitStack(), None
+        self._held = ExitStack()
+        self._folder = SimpleNamespace(check=lambda: None)
         self._journal, self._home = self._cluster.journal, self._cluster.home
 
     def _connect_peers(self) -> None:
