@@ -31,6 +31,7 @@ FAILING_TESTS = {
     "::test_the_check_reads_every_record_once_and_yields_between_pages",
     "ignore-slow-disk": "tests/unit/cluster/raft/test_raft_distance_and_slow_disks.py"
     "::test_slow_leader_hands_over_and_its_successor_pauses",
+    "trust-one-clock": "tests/simulation/test_clock_simulation.py::test_hold_survives_elections_and_restarts",
     "worker-skips-barrier": _WORKER_SIMULATION,
     "worker-drops-backlog": _WORKER_SIMULATION,
 }
