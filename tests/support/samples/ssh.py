@@ -52,7 +52,7 @@ SSH = Conformance(
         Sample("delete", "tidy/dynamic-keys"),
         Sample("update", "lookup", {"ip": "10.1.2.3"}, answers={"roles": ["once"]}),
         Sample("update", "verify", {"otp": "verify-echo-request"}, answers={"message": "verify-echo-response"}),
-        Sample("update", "verify", {"otp": "another"}, rejected=InvalidArgument),
+        Sample("update", "verify", {"otp": "unknown-otp-4711"}, rejected=InvalidArgument),
     ],
     context=asked_by_an_operator,
 )  # fmt: skip
