@@ -60,12 +60,12 @@ async def find_issuer(view: StorageView, reference: str) -> Authority | None:
     return next((each for each in await load_all(view) if reference in (each.id, each.name)), None)
 
 
-async def load_issuer(view: StorageView, reference: str = DEFAULT) -> Authority:
+async def load_issuer(view: StorageView, reference: str = DEFAULT, *, field: str = "issuer_ref") -> Authority:
     """Return the issuer with an ID or name. Raise InvalidArgument if there is none."""
     if authority := await find_issuer(view, reference):
         return authority
     if reference != DEFAULT:
-        raise InvalidArgument("no issuer has this ID or name: list them at issuers/", field="issuer_ref")
+        raise InvalidArgument("no issuer has this ID or name: list them at issuers/", field=field)
     if await view.list("issuers", limit=1):
         raise InvalidArgument("no default issuer is configured: choose one at config/issuers")
     raise InvalidArgument("keys haven't been configured yet: create a CA at config/ca")

@@ -125,7 +125,7 @@ async def _read_default(ctx: HandlerContext, view: StorageView) -> Response:  # 
 
 async def _write_default(ctx: HandlerContext, view: StorageView) -> Response:
     await _require_level(view)
-    authority = await authorities.load_issuer(view, ctx.data[DEFAULT])
+    authority = await authorities.load_issuer(view, ctx.data[DEFAULT], field=DEFAULT)
     await _make_default(ctx, view, authority)
     return Response(data={DEFAULT: authority.id})
 
