@@ -51,6 +51,7 @@ async def test_crl_number_rises_although_a_revocation_is_lost(event):
         assert len(await crl(survivor)) == 0
         for _ in range(3):
             numbers.append(crl_number(await crl(survivor)))
+            await asyncio.sleep(10)  # re-encrypting the records raises the number once more
             await advance(survivor, secondary)
         assert numbers[0] < numbers[1] < numbers[2] == numbers[3]
 
