@@ -100,8 +100,8 @@ class Survey:
     def check_no_contact(self, reports: Sequence[NodeReport] = ()) -> None:
         """Raise Obstacle if a member of another cluster has contacted this node or a surveyed one."""
         contacts = self.contacts.node_ids.union(*(report.contacted_by for report in reports))
-        if strangers := sorted(contacts.difference(self._list_members())):
-            raise Obstacle(f"a cluster exists, and has made contact from {', '.join(strangers)}. {_REJOIN}")
+        if unlisted := sorted(contacts.difference(self._list_members())):
+            raise Obstacle(f"a cluster exists, and has made contact from {', '.join(unlisted)}. {_REJOIN}")
 
     async def lists_only_itself(self) -> bool:
         """Return whether this node would survey no other node if it were empty."""
