@@ -163,6 +163,8 @@ class SideEffect(Redacted, frozen=True, kw_only=True):
     """Returns the lease's private data after `do`, if the external system chooses the name of what it creates."""
     destination: str = ""
     """Names the external system, if the mount has several. Side effects wait only for those with the same name."""
+    lifetime_s: Callable[[], int] | None = None
+    """Returns the credential's lifetime after `do`, if the external system may shorten it. It limits the lease."""
 
 
 class TokenType(enum.StrEnum):

@@ -20,6 +20,7 @@ from holdfast.core.outbound import http_calls
 from holdfast.core.outbound.failures import status_error, transport_error
 from holdfast.core.outbound.threads import Slot
 from holdfast.core.plugin.helpers.http_json import LOOPBACK, check_http_url, check_url, split, trust_of
+from holdfast.core.plugin.helpers.provider_errors import describe_codes, parse_error
 from holdfast.proto.errors import Rejected, Unreachable
 
 __all__ = [
@@ -143,7 +144,7 @@ def fetch(
     redirects: how many redirects to follow, if they keep the URL's scheme, host and port.
     read_only: the POST has no side effects, so it may be repeated.
     silence_s: how long the server may be silent, for a caller that needs time for other servers.
-    Raises Unavailable, which quotes neither the request nor the response, or FailedPrecondition for a forbidden URL.
+    Raises Unavailable, which quotes only the response's error codes, or FailedPrecondition for a forbidden URL.
     """
     if not signed:
         insecure.enforce(insecure.url_risks(f"the URL of {who}", url))
@@ -189,5 +190,5 @@ def _accepted_body(who: str, response: http.Response, rejections: Container[int]
         raise Unreachable(f"{who} is throttling requests: retry later")
     if response.status in rejections:
         return response.body if told else None
-    message = f"{who} returned HTTP status {response.status}"
+    message = f"{who} returned {describe_codes(response.status, parse_error(response.body))}"
     raise status_error(response.status, message) from UnexpectedStatus(response.status)

@@ -167,6 +167,7 @@ class SideEffectRunner:
             attribute_to_mount(error, intent.admitted)
             await self._abort(call, intent, undo=True)
             raise
+        response = _limit_duration(response, intent.side_effect)
 
         async def record(call: Call, txn: Transaction) -> Evaluated:  # noqa: ARG001  (the form of a Step)
             await self._record(intent, txn)
@@ -222,6 +223,8 @@ class SideEffectRunner:
         entry = await _load_unconfirmed(txn, intent)
         if entry is not None:
             confirmed = msgspec.structs.replace(entry, ttl_s=entry.first_ttl_s, unconfirmed_until=None)
+            if intent.side_effect.lifetime_s is not None:
+                confirmed = _limit_lease(confirmed, intent.side_effect.lifetime_s())
             if intent.side_effect.lease_private is not None:
                 private = private_bytes(NewLease(private=dict(intent.side_effect.lease_private())), entry.mount_type)
                 confirmed = msgspec.structs.replace(confirmed, private=private)
@@ -256,6 +259,17 @@ class SideEffectRunner:
             raise
         except HoldfastError as error:
             log.info("act_is_undone_later", problem=error.reason)
+
+
+def _limit_duration(response: Response, side_effect: SideEffect) -> Response:
+    if side_effect.lifetime_s is None:
+        return response
+    return msgspec.structs.replace(response, lease_duration_s=min(response.lease_duration_s, side_effect.lifetime_s()))
+
+
+def _limit_lease(entry: LeaseEntry, lifetime_s: int) -> LeaseEntry:
+    ttl_s = min(entry.ttl_s, lifetime_s)
+    return msgspec.structs.replace(entry, ttl_s=ttl_s, first_ttl_s=ttl_s, max_ttl_s=min(entry.max_ttl_s, lifetime_s))
 
 
 def _tenant(admitted: Admitted) -> Tenant:

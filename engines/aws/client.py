@@ -1,7 +1,7 @@
 """The IAM and STS client, built on botocore (the `aws` extra).
 
 Every call blocks, checks its deadline immediately before sending, and raises NothingDone if it certainly had no effect.
-Errors include only AWS's error code, because its messages quote the request.
+AWS's messages can quote the request, so errors include them only after redaction.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ from holdfast.core.outbound.destinations import url_address
 from holdfast.core.outbound.failures import transport_error
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
+from holdfast.core.plugin.helpers.provider_errors import redact_reason
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
 from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable, Unreachable
@@ -42,6 +43,9 @@ _CLOCK_TOLERANCE_S = 3
 _THROTTLED = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceeded", "TooManyRequestsException"})
 _FAILED = frozenset({"ServiceUnavailable", "ServiceFailure", "InternalFailure", "InternalError"})
 _NOT_FOUND = "NoSuchEntity"
+
+_PRIVATE = ("ExternalId", "TokenCode", "Policy", "PolicyDocument")
+"""The arguments that an error must not show to a client who may only request credentials."""
 
 _REPEATABLE = ("assume_role", "get_", "list_")
 """The prefixes of the operations that change nothing in the account."""
@@ -387,7 +391,9 @@ def _send(client: Any, operation: str, **arguments: Any) -> Any:
         return getattr(client, operation)(**arguments)
     except exceptions.ClientError as error:
         status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 400)
-        raise _translate_error(str(error.response.get("Error", {}).get("Code", "")), status) from None
+        details = error.response.get("Error", {})
+        reason = redact_reason(str(details.get("Message") or ""), (arguments.get(name, "") for name in _PRIVATE))
+        raise _translate_error(str(details.get("Code", "")), status, reason) from None
     except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError, exceptions.CredentialRetrievalError):
         raise NothingDone(
             FailedPrecondition("no AWS credentials are configured: write access_key and secret_key to config/root")
@@ -403,20 +409,25 @@ def _send(client: Any, operation: str, **arguments: Any) -> Any:
         raise transport_error(error, f"AWS did not respond ({describe_failure(error)}): retry") from None
 
 
-def _translate_error(code: str, status: int = 400) -> Exception:
+def _translate_error(code: str, status: int = 400, reason: str = "") -> Exception:
     safe_code = code if code.isascii() and code.replace(".", "").isalnum() and len(code) <= 64 else "an unknown error"
     if code in _THROTTLED or status == 429:
         return NothingDone(Overloaded("AWS is throttling requests: retry in a moment"))
     if code in _FAILED or status >= 500:
         return Unreachable(f"AWS is temporarily unavailable ({safe_code}): retry later")
-    return _AwsRejected(safe_code)
+    return _AwsRejected(safe_code, reason)
 
 
 class _AwsRejected(NothingDone):
     """AWS rejected the request. `code` is the AWS error code."""
 
-    def __init__(self, code: str) -> None:
-        what = f"AWS rejected the request ({code}): check the role and the permissions of the key in config/root"
+    def __init__(self, code: str, reason: str = "") -> None:
+        cause = f"{code}: {reason}" if reason else code
+        if code == "ValidationError":
+            advice = "check the request's parameters, such as ttl, and the role"
+        else:
+            advice = "check the role and the permissions of the key in config/root"
+        what = f"AWS rejected the request ({cause}): {advice}"
         super().__init__(FailedPrecondition(what))
         self.code = code
 

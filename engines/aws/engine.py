@@ -34,6 +34,7 @@ from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
 from holdfast.core.plugin.helpers.http_json import check_http_url
+from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.needs import BOTOCORE
@@ -284,7 +285,7 @@ class AwsEngine:
             name,
             ctx.now,
             ctx.random_bytes,
-            _template_variables(name, kind),
+            _template_variables(name, USER if kind == ASSUMED and role.vault_session_names else kind),
         )
         template = root.username_template or TEMPLATE
         if kind != USER:
@@ -327,9 +328,11 @@ class AwsEngine:
         request = StsRequest(kind, ttl_s, session[: 32 if kind == FEDERATED else 64], arn, ctx.data["mfa_code"])
 
         async def make(context: SideEffectContext) -> Mapping[str, Any]:
+            nonlocal ttl_s
             with in_lane("sts"):
                 response = await self._threads(self._cloud.token, root, role, request, context.until)
             keys = response["Credentials"]
+            ttl_s = limit_lifetime(ttl_s, keys.get("Expiration"), ctx.now)
             extra = {"arn": response["AssumedRoleUser"]["Arn"]} if kind == ASSUMED else {}
             extra |= {"security_token": keys["SessionToken"]} if kind != SESSION else {}
             return {
@@ -343,7 +346,7 @@ class AwsEngine:
         return Response(
             data={},
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=ttl_s, renewable=False, private={}),
-            act=SideEffect(do=make, destination="sts"),
+            act=SideEffect(do=make, destination="sts", lifetime_s=lambda: ttl_s),
         )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002

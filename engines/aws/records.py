@@ -13,7 +13,7 @@ from typing import Annotated, Self
 
 import msgspec
 
-from holdfast.core.plugin import Duration, Integer, StorageView, Text, Texts
+from holdfast.core.plugin import Boolean, Duration, FeatureLevel, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written
 from holdfast.core.plugin.forms import JsonText, Metadata
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
@@ -130,6 +130,11 @@ class Role(msgspec.Struct, frozen=True, kw_only=True):
     permissions_boundary_arn: Annotated[str, Text("The ARN of the permissions boundary for IAM users.")] = ""
     external_id: Annotated[str, Text("The external id for assuming a role.")] = ""
     mfa_serial_number: Annotated[str, Text("The serial number or ARN of the MFA device for session_token.")] = ""
+    vault_session_names: Annotated[
+        bool,
+        Boolean("Name the sessions of assumed roles like IAM users, with the caller and the role, as Vault does."),
+        Stored(level=FeatureLevel.V0_7, omit_empty=True),
+    ] = False
     written: Written = ()
     has_one_path: bool = False
     """Whether only creds/ issues IAM users, and only sts/ other credentials. In Vault mode, writing `arn` sets it."""

@@ -15,7 +15,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.declared import parameters, response, updated
+from holdfast.core.plugin.declared import parameters, require_levels, response, updated
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, SESSION, USER, Role
@@ -67,6 +67,8 @@ class Roles(Folder[Role]):
         data, before = ctx.data, await self.find(ctx, view)
         if legacy := {name: data[name] for name in ("policy", "arn") if data[name]}:
             sent = {name: value for name, value in data.items() if value}
+            if before is not None and data["vault_session_names"] is None:  # Vault's clients never send it
+                sent["vault_session_names"] = before.vault_session_names
             data, before = _translate_legacy_parameters(sent, **legacy), None
         role = updated(before or Role, data, has_one_path=ctx.vault_mode and "arn" in legacy)
         for name, kinds in _VALID_CREDENTIAL_TYPES.items():
@@ -74,6 +76,7 @@ class Roles(Folder[Role]):
                 raise InvalidArgument(f"{name} is valid only for {' and '.join(kinds)}", field=name)
         if role.max_sts_ttl and role.default_sts_ttl > role.max_sts_ttl:
             raise InvalidArgument("default_sts_ttl must not be longer than max_sts_ttl", field="default_sts_ttl")
+        await require_levels(view, role)
         warnings = insecure.accept(role_risks(role))
         self.save(ctx, view, role)
         legacy_warnings = ("policy and arn are deprecated: use policy_document, policy_arns and role_arns",)

@@ -6,6 +6,7 @@ Every call blocks, checks its deadline immediately before sending, and raises No
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Annotated, Any
 
@@ -73,6 +74,15 @@ class Account(msgspec.Struct, frozen=True, kw_only=True):
     annotations: dict[str, str] = {}
 
 
+@dataclass(frozen=True)
+class Token:
+    """A service account token. The API server may have shortened the requested lifetime."""
+
+    jwt: str = field(repr=False)
+    lifetime_s: int
+    expiry: str | None = None
+
+
 class KubernetesClient:
     """The Kubernetes operations that the engine uses."""
 
@@ -86,12 +96,12 @@ class KubernetesClient:
 
     def token(
         self, config: Config, account: Account, audiences: tuple[str, ...], ttl_s: int, selector: str, until: Deadline
-    ) -> str:
+    ) -> Token:
         """Request a token for a service account, first creating the account and its RBAC objects if it has a role.
 
         `selector` is a label selector that the namespace must match; empty allows any namespace.
         """
-        server, tokens = _server(config), list[str]()
+        server, tokens = _server(config), list[Token]()
         if selector:
             namespace = server.ask("GET", f"/api/v1/namespaces{quoted(account.namespace)}", until=until).data
             if not matches_selector(selector, namespace.get("metadata", {}).get("labels") or {}):
@@ -101,10 +111,12 @@ class KubernetesClient:
 
         def request_token() -> None:
             path = f"{_service_accounts_path(account)}{quoted(account.name)}/token"
-            status = server.ask("POST", path, {"spec": spec}, until=until).data.get("status") or {}
+            response = server.ask("POST", path, {"spec": spec}, until=until).data
+            status = response.get("status") or {}
             if not status.get("token"):
                 raise Rejected("the Kubernetes API server returned no token")
-            tokens.append(str(status["token"]))
+            lifetime_s = int((response.get("spec") or {}).get("expirationSeconds") or ttl_s)
+            tokens.append(Token(str(status["token"]), lifetime_s, status.get("expirationTimestamp")))
 
         in_order(
             *(partial(server.ask, "POST", path, body, until=until) for path, body in _objects(account)), request_token
@@ -165,4 +177,4 @@ def _server(config: Config) -> Server:
                 " The token of the node's own pod is used only for that pod's API server"
             )
         )
-    return Server("the Kubernetes API server", url, ca_pem, {"Authorization": f"Bearer {token}"})
+    return Server("the Kubernetes API server", url, ca_pem, {"Authorization": f"Bearer {token}"}, quotes_reasons=True)

@@ -37,6 +37,7 @@ from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
+from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
@@ -331,14 +332,17 @@ class KubernetesEngine:
         account = self._account(ctx, role, namespace)
         audiences = ctx.data["audiences"] or role.token_default_audiences
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
+        lifetime_s = 0
 
         async def make(context: SideEffectContext) -> Mapping[str, str]:
-            remaining_s = int(((context.lease_expires_at or ctx.now) - ctx.now).total_seconds())
+            nonlocal lifetime_s
+            remaining_s = round(((context.lease_expires_at or ctx.now) - ctx.now).total_seconds())
             token_ttl_s = max(_TOKEN_S_MIN, remaining_s)
             token = await self._threads(
                 self._cluster.token, config, account, audiences, token_ttl_s, selector, context.until
             )
-            return {"service_account_token": token}
+            lifetime_s = limit_lifetime(token.lifetime_s, token.expiry, ctx.now)
+            return {"service_account_token": token.jwt}
 
         private = {"account": msgspec.to_builtins(for_revocation(account))} if account.role else {}
         return Response(
@@ -349,7 +353,7 @@ class KubernetesEngine:
                 renewable=False,
                 private=private | await deleted_connections.lease_data(view),
             ),
-            act=SideEffect(do=make),
+            act=SideEffect(do=make, lifetime_s=lambda: lifetime_s),
             warnings=("the token's TTL was reduced to token_max_ttl",) if capped else (),
         )
 

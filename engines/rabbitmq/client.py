@@ -80,4 +80,6 @@ class RabbitmqClient:
 def _server(connection: Connection) -> Server:
     credentials = b64encode(f"{connection.username}:{connection.password}".encode()).decode()
     headers: dict[str, Any] = {"Authorization": f"Basic {credentials}"}
-    return Server("RabbitMQ", connection.connection_uri.rstrip("/"), connection.certificate, headers)
+    return Server(
+        "RabbitMQ", connection.connection_uri.rstrip("/"), connection.certificate, headers, quotes_reasons=True
+    )

@@ -18,6 +18,7 @@ from holdfast.common.proxy import node_proxy
 from holdfast.common.tls import client_context
 from holdfast.core.outbound import http_calls
 from holdfast.core.outbound.failures import status_error, transport_error
+from holdfast.core.plugin.helpers.provider_errors import describe_error, parse_error
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Rejected
 
@@ -110,6 +111,8 @@ class Server:
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
     idle_s: float | None = None
     """Replaces STEP_S for a server that may work for longer before it responds."""
+    quotes_reasons: bool = False
+    """Whether errors include the server's reason. The only secret in a request's body must be a JWT or `password`."""
 
     def ask(
         self,
@@ -121,7 +124,7 @@ class Server:
         taken: Container[int] = (),
         content_type: str = "application/json",
     ) -> JsonResponse:
-        """Send a request and return the response. No error quotes the request or the response.
+        """Send a request and return the response. No error quotes the request.
 
         path: relative to the URL, and percent-encoded. body: encoded as JSON, unless it is a string.
         taken: the statuses besides 2xx that are returned instead of raised.
@@ -150,7 +153,7 @@ class Server:
             raise self._failure(error) from None
         status, text = response.status, response.body
         if not 200 <= status < 300 and status not in taken:
-            raise self._rejection(status)
+            raise self._rejection(status, self._describe(response, body))
         try:
             return JsonResponse(status, json.loads(text) if text.strip() else None)
         except (ValueError, RecursionError):
@@ -167,18 +170,18 @@ class Server:
             problem = f"cannot be reached ({error}): check its URL and that it is running"
         return NothingDone(transport_error(error, f"{self.name} {problem}"))
 
-    def _rejection(self, status: int) -> Exception:
-        if status in (401, 403):
-            return RequestRejected(
-                status,
-                FailedPrecondition(
-                    f"{self.name} denied this mount access (HTTP status {status}): check the account in the mount's"
-                    " configuration"
-                ),
-            )
+    def _describe(self, response: http.Response, body: Any) -> str:
+        if not self.quotes_reasons:
+            return f"HTTP status {response.status}"
+        credential = self.headers.get("Authorization", "").rpartition(" ")[2]
+        password = body.get("password", "") if isinstance(body, dict) else ""
+        return describe_error(response.status, parse_error(response.body), (credential, password))
+
+    def _rejection(self, status: int, reason: str) -> Exception:
         if status == 429 or status >= 500 or status < 400:
-            return status_error(status, f"{self.name} returned HTTP status {status}: retry later")
-        return RequestRejected(
-            status,
-            FailedPrecondition(f"{self.name} rejected the request (HTTP status {status}): check the role"),
-        )
+            return status_error(status, f"{self.name} returned {reason}: retry later")
+        if status in (401, 403):
+            problem = f"denied this mount access ({reason}): check the account in the mount's configuration"
+        else:
+            problem = f"rejected the request ({reason}): check the role and the mount's configuration"
+        return RequestRejected(status, FailedPrecondition(f"{self.name} {problem}"))

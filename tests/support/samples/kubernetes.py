@@ -3,7 +3,7 @@
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kubernetes import KubernetesEngine
-from holdfast.engines.kubernetes.client import Account, Config, KubernetesClient
+from holdfast.engines.kubernetes.client import Account, Config, KubernetesClient, Token
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 
@@ -16,9 +16,9 @@ class FakeCluster(KubernetesClient):
 
     def token(
         self, config: Config, account: Account, audiences: tuple[str, ...], ttl_s: int, selector: str, until: Deadline
-    ) -> str:
+    ) -> Token:
         self.accounts |= {account.name} if account.role else set()
-        return f"token of {account.name}"
+        return Token(f"token of {account.name}", ttl_s)
 
     def remove(self, config: Config, account: Account, until: Deadline) -> None:
         self.accounts.discard(account.name)
