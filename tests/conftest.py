@@ -22,7 +22,7 @@ from holdfast.core.audit.broker import AuditBroker
 pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.modes", "tiers.durations"]
 
 # These suites start a contained machine or need large installs, and are collected only when they are named.
-collect_ignore = ["azure_clients", "pods", "systemd"]
+collect_ignore = ["azure_clients", "pods", "programs", "systemd"]
 
 # Examples are deterministic, so a new failure is caused by the change under test. `make test-all` runs more examples,
 # and --hypothesis-profile=explore draws random ones.

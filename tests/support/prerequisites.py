@@ -44,6 +44,7 @@ _FILES = {
     "azure-cli": [_VENV / "azure-cli/bin/az"],  # these three are installed by `make test-azure-clients`
     "azure-java": [_VENV / "azure-java"],
     "azure-node-modules": [ROOT / "tests/clients/azure/node_modules"],
+    "programs": [_VENV / "programs"],  # installed by `make test-programs`
     "java-libraries": [_VENV / "java-libraries"],
     "terraform-provider-aws": [_VENV / "terraform-aws/plugins"],  # installed by `make test-exhaustive`
     "docker-compose": [_VENV / "compose/bin/docker-compose"],  # installed by `make test-exhaustive`
