@@ -20,8 +20,9 @@ from urllib.parse import quote
 
 import msgspec
 
+from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import check_http_url, fetch
-from holdfast.auth.common.policy_mappings import Entries, Entry, load, policies_of
+from holdfast.auth.common.policy_mappings import Entries, Entry, load, load_seen, policies_of, save_seen
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.auth.common.settings import Settings
@@ -167,11 +168,14 @@ class GithubMethod:
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal, with the current policies of the teams at the last login."""
         config, name = await _SETTINGS.find(view), metadata.get("username", "")
-        seen = await load(view, f"seen/{name.lower()}") if name else None
+        seen = await load_seen(view, name.lower()) if name else None
         teams = imported_groups(metadata) if seen is None else seen.groups
         if config is None or teams is None or metadata.get("org") != config.organization:
             return None
-        if _ACCOUNT_ID in metadata and await view.get(f"ids/{name.lower()}") != metadata[_ACCOUNT_ID].encode():
+        if (
+            _ACCOUNT_ID in metadata
+            and await observations.get(view, f"ids/{name.lower()}") != metadata[_ACCOUNT_ID].encode()
+        ):
             return None  # the name, and the teams recorded under it, now belong to another account
         login = await _login_of(view, config, Member(name, teams))
         return msgspec.structs.replace(login, groups=None) if seen is None else login
@@ -185,9 +189,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("GitHub rejected the token")
     if not membership.login:
         raise LoginRejected("the token's owner is not in the organization, or the token lacks the read:org scope")
-    path, seen = f"seen/{membership.login.lower()}", Entry(groups=membership.teams)
-    if await load(view, path) != seen:
-        view.put(path, msgspec.msgpack.encode(seen))
+    await save_seen(view, membership.login.lower(), membership.teams)
     login = await _login_of(view, config, membership)
     previous_names = await _record_name(view, membership)
     return msgspec.structs.replace(login, other_aliases=previous_names, known={_ACCOUNT_ID: str(membership.id)})
@@ -196,13 +198,11 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
     """Store the account's current name. Returns its previous name, unless another account has logged in under it."""
     account = str(found.id).encode()
-    previous = (await view.get(f"names/{found.id}") or b"").decode()
-    is_own = bool(previous) and await view.get(f"ids/{previous.lower()}") == account
-    if is_own and previous == found.login:
-        return ()
-    view.put(f"names/{found.id}", found.login.encode())
-    view.put(f"ids/{found.login.lower()}", account)
-    return (previous,) if is_own else ()
+    previous = (await observations.get(view, f"names/{found.id}") or b"").decode()
+    is_own = bool(previous) and await observations.get(view, f"ids/{previous.lower()}") == account
+    await observations.put(view, f"names/{found.id}", found.login.encode())
+    await observations.put(view, f"ids/{found.login.lower()}", account)
+    return (previous,) if is_own and previous != found.login else ()
 
 
 async def _login_of(view: StorageView, config: Config, found: Member) -> Login:

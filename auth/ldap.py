@@ -41,6 +41,7 @@ from holdfast.auth.common.policy_mappings import (
     Entry,
     is_normalized,
     load,
+    load_seen,
     policies_of,
     requested_name,
 )
@@ -209,7 +210,7 @@ class LdapMethod:
         if config is None or groups is None:
             return None
         login = await _login_of(view, config, name, groups, metadata)
-        are_groups_inferred = await load(view, f"seen/{name.lower()}") is None  # see `imported_groups`
+        are_groups_inferred = await load_seen(view, name.lower()) is None  # see `imported_groups`
         return msgspec.structs.replace(login, groups=None) if are_groups_inferred else login
 
     @property

@@ -104,6 +104,8 @@ class Transaction:
         self._recent: deque[str] = deque(maxlen=_RECENT_READS_MAX)
         self.on_skipped: Callable[[Any], None] | None = None
         """In a background job, receives the inconsistency for which an item is skipped (`inconsistency.isolated`)."""
+        self.lacks_primary = False
+        """Whether this is a write on a performance secondary whose primary is unreachable."""
 
     @property
     def listed(self) -> bool:

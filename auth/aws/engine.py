@@ -26,6 +26,7 @@ from holdfast.auth.aws import (
 )
 from holdfast.auth.aws.configuration import IDENTITY, ROTATION
 from holdfast.auth.aws.role import Role, check_role, exact_arns
+from holdfast.auth.aws.role_arns import find_role_arn
 from holdfast.auth.common.rejections import LoginRejected, LoginUnverifiable, login_path
 from holdfast.auth.common.roles import Roles
 from holdfast.common import insecure
@@ -294,7 +295,7 @@ async def _principal(ctx: HandlerContext, view: StorageView) -> Login:
     if who.kind == "assumed-role":
         arn = who.canonical
         if principals.needs_path(who, role.bound_iam_principal_arn) and principal.user_id not in role.bound_ids:
-            arn, _ = await ctx.compute(api.principal, await configuration.access(ctx, view, "iam", who.account), who)
+            arn = await find_role_arn(ctx, view, who, principal.user_id)
     _check_principal(role, arn, principal.user_id)
     attributes = {
         "role": name,

@@ -49,6 +49,9 @@ _CLOUDS = {
     ),
 }
 
+TENANT = "tenant"
+"""The storage path of the tenant's domain name and ID."""
+
 _SECRET_URLS = ("token_url", "resource_manager_url", "graph_url")
 """The endpoints that are sent the client secret, or a token that it has obtained."""
 
@@ -181,6 +184,7 @@ async def _from_request(ctx: HandlerContext, view: StorageView, before: Config |
         check_url(config.url(name), name)
     trust_of(config.jwks_ca_pem, "jwks_ca_pem")
     view.delete("keys")
+    view.delete(TENANT)
     return config
 
 

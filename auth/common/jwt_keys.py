@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from cryptography.x509 import load_pem_x509_certificate
 
 from holdfast.auth.common import jwt_claims as claims
+from holdfast.auth.common import observations
 from holdfast.auth.common.http_client import check_http_url, check_url, fetch_json
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.common.insecure import url_risks
@@ -30,7 +31,7 @@ from holdfast.core.plugin import Boolean, HandlerContext, Redacted, StorageView,
 from holdfast.core.plugin.declared import Stored, no_effect
 from holdfast.core.plugin.forms import JsonText
 from holdfast.core.plugin.presentation import LOGIN_ROLE, Format
-from holdfast.core.plugin.records import find
+from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import InvalidArgument, Rejected, Unavailable, Unreachable
 
 FRESH_S = 3600
@@ -108,6 +109,9 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Fetches:
     """This process's requests to the JWT or OIDC provider. A configuration change resets them."""
+
+    bytes_max = 4 * PEM_BYTES_MAX
+    """Lets `StorageView.parsed` cache this for a configuration that has a key or certificates."""
 
     def __init__(self, record: bytes | None) -> None:  # noqa: ARG002  (what `StorageView.parsed` gives)
         self.keys: dict[str, SharedFetch[str]] = {}
@@ -210,7 +214,8 @@ async def keys_for(
         return [read_public_key(pem) for pem in config.public_keys]
     if config.jwks_pairs:
         return await _keys_of_pairs(ctx, view, config, key_id, is_suspect=is_suspect)
-    cached, now = await find(view, kept, Fetched), int(ctx.now.timestamp())
+    cached = await _load_fetched(view, kept)
+    now = int(ctx.now.timestamp())
     chosen = _chosen(cached, key_id)
     age_s = FRESH_S if cached is None else now - cached.at
     fallback = Fallback("config", f"logins use cached signing keys that are over an hour old ({kept})")
@@ -223,7 +228,7 @@ async def keys_for(
     async def refresh() -> Sequence[Any]:
         keys = await fetch.get(ctx.now, fetch_jwks, config.jwks_url, config.discovery_url, config.ca_pem)
         fetched = Fetched(keys=keys, at=now)
-        view.put(kept, msgspec.msgpack.encode(fetched))
+        await observations.put(view, kept, msgspec.msgpack.encode(fetched), source="config")
         return _chosen(fetched, key_id)
 
     if not chosen:
@@ -248,7 +253,7 @@ async def _keys_of_pairs(
 ) -> Sequence[Any]:
     """Return the candidate keys of the key sets. One that is unavailable affects only the logins that may need it."""
     sources = {f"keys-{index}": pair for index, pair in enumerate(config.jwks_pairs)}
-    with_key = [path for path in sources if is_suspect or _chosen(await find(view, path, Fetched), key_id)]
+    with_key = [path for path in sources if is_suspect or _chosen(await _load_fetched(view, path), key_id)]
     others = [path for path in sources if path not in with_key]
 
     async def read(path: str) -> Sequence[Any]:
@@ -271,6 +276,10 @@ async def _keys_of_pairs(
     if failure:
         raise failure
     return keys
+
+
+async def _load_fetched(view: StorageView, path: str) -> Fetched | None:
+    return decoded(Fetched, await observations.get(view, path, source="config"))
 
 
 def _chosen(cached: Fetched | None, key_id: str) -> Sequence[Any]:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-import msgspec
-
 from holdfast.auth.common.ldap_search import Directory, Person, look_up
 from holdfast.auth.common.policy_mappings import (
     Entry,
-    load,
+    load_seen,
+    save_seen,
 )
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.outbound.fallbacks import Fallback
@@ -49,8 +48,7 @@ async def record_groups(
     """
     spellings = {spelling for group in found.groups for spelling in (group if case_sensitive else group.lower(), group)}
     groups = tuple(sorted(spellings))
-    if await load(view, f"seen/{name}") != (seen := Entry(groups=groups)):
-        view.put(f"seen/{name}", msgspec.msgpack.encode(seen))
+    await save_seen(view, name, groups)
     return groups
 
 
@@ -62,7 +60,7 @@ async def current_groups(
 
     Returns None if the account is gone, disabled or expired, has lost its password, or if the name now leads to another
     account. renewal_data: holds the `account_facts` of the login."""
-    seen = await load(view, f"seen/{name}") if name else None
+    seen = await load_seen(view, name) if name else None
     if seen is None and (groups := imported_groups(renewal_data)) is not None:
         seen = Entry(groups=groups)
     if seen is None or directory is None or not directory.searches:

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.auth.common import observations
 from holdfast.auth.common.records import NAME_BYTES_MAX, Records, RecordWithWarnings
 from holdfast.common.insecure import Risk
 from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
@@ -19,7 +20,7 @@ from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import root_risks
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.records import find
+from holdfast.core.plugin.records import decoded, find
 from holdfast.proto.errors import InvalidArgument
 
 POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.")}
@@ -60,6 +61,19 @@ async def load(view: StorageView, path: str) -> Entry | None:
         return await find(view, path, Entry)
     except InvalidArgument:
         return None
+
+
+async def load_seen(view: StorageView, name: str) -> Entry | None:
+    """Load the groups that a user last had. Returns None if none were recorded or the name is invalid."""
+    try:
+        return decoded(Entry, await observations.get(view, f"seen/{name}"))
+    except InvalidArgument:
+        return None
+
+
+async def save_seen(view: StorageView, name: str, groups: tuple[str, ...]) -> None:
+    """Record a user's groups for renewals."""
+    await observations.put(view, f"seen/{name}", msgspec.msgpack.encode(Entry(groups=groups)))
 
 
 async def policies_of(view: StorageView, groups: Sequence[str], kind: str = "groups") -> set[str]:

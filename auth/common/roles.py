@@ -27,7 +27,7 @@ from holdfast.core.plugin import (
     StorageView,
     Texts,
 )
-from holdfast.core.plugin.declared import defaults, parameters, response, updated
+from holdfast.core.plugin.declared import defaults, parameters, require_levels, response, updated
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings, stored_records
 from holdfast.core.plugin.fields import coerce_text
 from holdfast.core.plugin.forms import Policies
@@ -155,6 +155,7 @@ class Roles(Records[T]):
             values = {name: ctx.data[name] for name in (*self._own, *generated) if ctx.data[name] is not None}
             role = updated(self.kind, ctx.data, **values, params=TokenParams().changed(ctx.data, aliases=_OLDER))
             warnings = (*self._check(role), *insecure.accept(role.risks()))
+            await require_levels(view, role)
             self.put(view, self.named(ctx), role)
             return Response(warnings=warnings)
 

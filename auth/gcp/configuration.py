@@ -157,15 +157,21 @@ async def load_config(view: StorageView) -> Config:
     return Config() if await view.get("config") is None else await SETTINGS.load(view)
 
 
-def _token_requests(record: bytes | None) -> Mapping[str, SharedFetch[str]]:  # noqa: ARG001
-    return {scope: SharedFetch("token") for scope in (COMPUTE_SCOPE, CLOUD_SCOPE)}
+class _TokenRequests:
+    """This process's requests for access tokens. A configuration change resets them."""
+
+    bytes_max = 64 * 1024
+    """Lets `StorageView.parsed` cache this for a configuration that has a key."""
+
+    def __init__(self, _config: bytes | None) -> None:
+        self.by_scope = {scope: SharedFetch[str]("token") for scope in (COMPUTE_SCOPE, CLOUD_SCOPE)}
 
 
 async def shared_access_token(ctx: HandlerContext, view: StorageView, config: Config, scope: str) -> str:
     """Return the access token that the mount's requests share. Raises LoginRejected and Unavailable."""
     if config.credentials is None and not (ctx.vault_mode and config.has_default_endpoints):
         raise LoginRejected("a lookup needs Google's API: write credentials to config")
-    request = (await view.parsed("config", _token_requests))[scope]
+    request = (await view.parsed("config", _TokenRequests)).by_scope[scope]
     if config.credentials is None:
         return await request.get(ctx.now, node_identity.google_token, (scope,), int(ctx.now.timestamp()))
     return await request.get(ctx.now, access_token, config.credentials, ctx.now, scope)

@@ -13,6 +13,7 @@ roles/<name>     the accepted accounts or instances, and the token parameters
 from __future__ import annotations
 
 import dataclasses
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Annotated, Any
 from urllib.parse import quote
@@ -22,12 +23,13 @@ import msgspec
 
 from holdfast.auth.common import jwt_claims as claims
 from holdfast.auth.common import jwt_keys as key_source
+from holdfast.auth.common import observations
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.auth.common.rejections import LoginRejected, login_path
 from holdfast.auth.common.roles import AnyRole, Constraints, Roles, never_matches
 from holdfast.auth.gcp import instances as gcp_instances
 from holdfast.auth.gcp.configuration import ROTATION, SETTINGS, Config, load_config, shared_access_token
-from holdfast.auth.gcp.existence import Lookups
+from holdfast.auth.gcp.existence import ACCOUNT_ID, Lookups
 from holdfast.common.insecure import Risk
 from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
@@ -49,6 +51,7 @@ from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
@@ -60,6 +63,8 @@ ISSUERS = ("https://accounts.google.com", "accounts.google.com")
 
 MAX_EXP_S = 15 * 60
 """The default of max_jwt_exp, in seconds."""
+
+_ACCOUNT_NAME = re.compile(r"[0-9]{1,32}|[a-z0-9][a-z0-9._-]{0,99}@[a-z0-9.-]{1,128}")
 
 _OLDER_NAMES = {
     "project_id": "bound_projects",
@@ -125,6 +130,14 @@ class Role(AnyRole, frozen=True, kw_only=True):
         bool,
         Boolean("Use project-ID, folder-ID and organization-ID as aliases of external identity groups."),
         Stored(level=FeatureLevel.V0_4),
+    ] = False
+    vault_matching: Annotated[
+        bool,
+        Boolean(
+            "For an iam role, take the account's project, ID and address from IAM, and let * match a self-signed JWT,"
+            " as Vault does."
+        ),
+        Stored(level=FeatureLevel.V0_7, omit_empty=True),
     ] = False
 
     @property
@@ -221,8 +234,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     said, metadata = await _verify_claims(ctx, view, config, role, ctx.data["jwt"].strip())
     claims.check(claims.Role(bound_audiences=_audiences(said, name), user_claim="sub"), said, "", ctx.now)
     metadata = {"role": name, "role_id": role.role_id, **metadata}
-    _check(role, metadata)
-    await _check_identity(ctx, view, config, role, metadata)
+    metadata, account = await _authorize(ctx, view, config, role, metadata)
     email, others = metadata["service_account_email"], tuple[str, ...]()
     if role.type == "gce":
         alias = role.role_id if config.gce_alias == "role_id" else metadata["instance_id"]
@@ -234,9 +246,27 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         display_name=metadata["instance_name"] if role.type == "gce" else email or alias,
         metadata=metadata,
         alias_metadata=config.alias_metadata(role.type, metadata),
+        renewal_data={ACCOUNT_ID: account.unique_id} if account else {},
     )
     groups = await _groups(ctx, view, config, metadata["project_id"]) if role.add_group_aliases else None
     return msgspec.structs.replace(login, other_aliases=others, groups=groups)
+
+
+async def _authorize(
+    ctx: HandlerContext, view: StorageView, config: Config, role: Role, claimed: Mapping[str, str]
+) -> tuple[Mapping[str, str], gcp_instances.ServiceAccount | None]:
+    """Check a JWT's identity. Return the login's metadata, and the account if it was looked up."""
+    if not (role.vault_matching and role.type == "iam"):
+        _check(role, claimed)
+        return claimed, await _check_identity(ctx, view, config, role, claimed)
+    if claimed["service_account_email"] not in ("", claimed["service_account_id"]):  # IAM would add no other name
+        _check(msgspec.structs.replace(role, bound_projects=()), claimed)
+    account = await _check_identity(ctx, view, config, role, claimed)
+    metadata = {**claimed, "project_id": _own_project(claimed, account)}
+    if account is not None:
+        metadata |= {"service_account_id": account.unique_id, "service_account_email": account.email}
+    _check(role, metadata)
+    return metadata, account
 
 
 async def _groups(ctx: HandlerContext, view: StorageView, config: Config, project: str) -> tuple[str, ...]:
@@ -255,11 +285,9 @@ async def _unique_id(view: StorageView, metadata: Mapping[str, str]) -> str:
     if not email:
         return account
     path = f"ids/{quote(email, safe='@')}"
-    recorded = (await view.get(path) or b"").decode()
     if account == email:
-        return recorded or email
-    if recorded != account:
-        view.put(path, account.encode())
+        return (await observations.get(view, path) or b"").decode() or email
+    await observations.put(view, path, account.encode())
     return account
 
 
@@ -268,7 +296,7 @@ async def _verify_claims(
 ) -> tuple[Mapping[str, Any], Mapping[str, str]]:
     """Verify a JWT and return its claims and the login's metadata. Raises LoginRejected.
 
-    For a self-signed JWT, keys are fetched only if the role names the service account explicitly.
+    For a self-signed JWT, keys are fetched only if the role accepts the service account.
     """
     try:
         presented = jwt.decode(token, options={"verify_signature": False})
@@ -278,16 +306,7 @@ async def _verify_claims(
         keys = key_source.Config(jwks_url=f"{config.endpoint('api')}/oauth2/v3/certs", algorithms=("RS256", "ES256"))
         said = await key_source.verified_claims(ctx, view, keys, token, kept="google")
         return said, _of_google(said)
-    account = next(
-        (
-            bound_account
-            for bound_account in role.bound_service_accounts
-            if bound_account == presented.get("sub") and bound_account != "*"
-        ),
-        "",
-    )
-    if role.type != "iam" or not account:
-        raise LoginRejected("the JWT is self-signed, and bound_service_accounts does not name its service account")
+    account = await _find_signer(ctx, view, config, role, presented.get("sub"))
     url = f"{config.endpoint('api')}/service_accounts/v1/jwk/{quote(account, safe='@')}"
     said = await key_source.verified_claims(
         ctx, view, key_source.Config(jwks_url=url, algorithms=("RS256",)), token, kept=f"accounts/{account}"
@@ -295,10 +314,29 @@ async def _verify_claims(
     expires = said.get("exp")
     if not isinstance(expires, int | float) or expires > ctx.now.timestamp() + role.max_jwt_exp + claims.SKEW_S:
         raise LoginRejected("the JWT is valid for longer than max_jwt_exp")
-    by_address = "@" in account
-    return said, {
+    return said, _of_account(account)
+
+
+async def _find_signer(ctx: HandlerContext, view: StorageView, config: Config, role: Role, subject: object) -> str:
+    """Return the unverified subject of a self-signed JWT if the role accepts it, which bounds the keys to fetch."""
+    if role.type == "iam" and isinstance(subject, str) and subject not in ("", "*"):
+        if subject in role.bound_service_accounts:
+            return subject
+        if role.vault_matching and _ACCOUNT_NAME.fullmatch(subject):
+            account = await Lookups(ctx, view, config, _of_account(subject)).check_account(is_required=True)
+            if account and {account.unique_id, account.email, "*"} & set(role.bound_service_accounts):
+                _check_own_project(role, account.project)
+                return subject
+    raise LoginRejected(
+        "the JWT is self-signed, and bound_service_accounts does not name its service account (* needs vault_matching)"
+    )
+
+
+def _of_account(account: str) -> Mapping[str, str]:
+    """Return what the subject of a self-signed JWT, an address or an ID, says about its service account."""
+    return {
         "service_account_id": account,
-        "service_account_email": account if by_address else "",
+        "service_account_email": account if "@" in account else "",
         "project_id": gcp_instances.project_of(account),
     }
 
@@ -347,19 +385,41 @@ def _check(role: Role, metadata: Mapping[str, str]) -> None:
 
 async def _check_identity(
     ctx: HandlerContext, view: StorageView, config: Config, role: Role, metadata: Mapping[str, str]
-) -> None:
-    """Raise LoginRejected unless the identity exists, with the role's labels and groups. Raises Unavailable.
+) -> gcp_instances.ServiceAccount | None:
+    """Raise LoginRejected unless the identity exists, with the role's project, labels and groups. Return the account if
+    it was looked up. Raises Unavailable.
 
     Anyone can obtain a JWT from Google, so an unbound role accepts only what the credentials can read, as in Vault.
     """
     lookups = Lookups(ctx, view, config, metadata)
     if role.type == "iam":
-        await lookups.check_account(is_required=role.is_unbound)
-        return
+        account = await lookups.check_account(is_required=role.is_unbound)
+        project = _own_project(metadata, account)
+        if account or IMPORTED not in metadata:  # Vault has checked the project of a token that it issued
+            _check_own_project(role, project)
+        return account
     is_required = bool(role.is_unbound or role.bound_labels or role.bound_instance_groups)
     await lookups.check_instance(role.bound_labels, role.bound_instance_groups, is_required=is_required)
     if role.bound_service_accounts and "*" not in role.bound_service_accounts:
-        await lookups.check_account(is_required=False)
+        return await lookups.check_account(is_required=False)
+    return None
+
+
+def _own_project(metadata: Mapping[str, str], account: gcp_instances.ServiceAccount | None) -> str:
+    """Return the ID of the service account's project, which need not be its instance's, or "" if it is unknown."""
+    if account is not None and account.project:
+        return account.project
+    owner = gcp_instances.owner_of(metadata.get("service_account_email", ""))
+    if owner.isdecimal():
+        return metadata.get("project_id", "") if owner == metadata.get("project_number") else ""
+    return owner
+
+
+def _check_own_project(role: Role, project: str) -> None:
+    domain, _, name = project.rpartition(":")
+    spellings = {project, f"{name}.{domain}"} if domain else {project}  # the second is that of an address
+    if role.bound_projects and not (project and spellings.intersection(role.bound_projects)):
+        raise LoginRejected("the service account's own project is unknown, or does not match bound_projects")
 
 
 def _check_role(role: Role) -> Sequence[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from datetime import datetime
 from http import HTTPStatus
@@ -122,17 +123,35 @@ def project_of(address: str) -> str:
     return domain.removesuffix(_DOMAIN) if domain.endswith(_DOMAIN) else ""
 
 
-def check_account(iam: str, token: str, account: str, email: str) -> None:
-    """Raise LoginRejected unless the service account exists. Raises Forbidden and Unavailable.
+def owner_of(address: str) -> str:
+    """Return the ID of the project that owns a service account, or its number, or "" if the address has neither."""
+    if number := re.fullmatch(r"(\d+)-compute@developer\.gserviceaccount\.com", address):
+        return number[1]
+    local_part, _, host = address.partition("@")
+    spelled = local_part if host == "appspot.gserviceaccount.com" else project_of(address)
+    project, _, domain = spelled.partition(".")
+    return f"{domain}:{project}" if domain else project
 
-    iam: the API's URL. email: gives the project, without which Google reports a deleted account as forbidden.
+
+class ServiceAccount(NamedTuple):
+    """A service account, as IAM describes it."""
+
+    unique_id: str
+    email: str
+    project: str
+
+
+def read_account(iam: str, token: str, account: str, project: str) -> ServiceAccount:
+    """Look up a service account. Raises LoginRejected if it does not exist, Forbidden and Unavailable.
+
+    iam: the API's URL. project: from `owner_of`. Without an ID, Google reports a deleted account as forbidden.
     """
-    project = project_of(email)
-    if not project or "." in project:  # the address does not spell the ID of a domain-scoped project
-        project = "-"
-    url = f"{iam}/v1/projects/{quote(project, safe='')}/serviceAccounts/{quote(account, safe='@')}"
-    if not _read(url, token, "iam.serviceAccounts.get"):
+    parent = quote(project, safe=":") if project and not project.isdecimal() else "-"
+    url = f"{iam}/v1/projects/{parent}/serviceAccounts/{quote(account, safe='@')}"
+    description = _read(url, token, "iam.serviceAccounts.get")
+    if not description:
         raise LoginRejected("the service account does not exist in Google Cloud")
+    return ServiceAccount(*(str(description.get(name, "")) for name in ("uniqueId", "email", "projectId")))
 
 
 def _read(url: str, token: str, permission: str) -> dict[str, Any]:

@@ -19,6 +19,9 @@ from holdfast.common.migration.version_table import fill_empty, implied_values
 
 _IGNORED: Mapping[str, Sequence[str]] = {
     "auth/azure/config": ("root_password_expiration_date",),  # informational
+    "auth/azure/role/*": ("vault_matching",),  # the import sets these, and Vault always behaves so
+    "auth/gcp/role/*": ("vault_matching",),
+    "aws/roles/*": ("vault_session_names",),
     "auth/kerberos/config": tuple(  # Vault has them only at config/ldap
         name for name in PARAMETERS["auth/kerberos/config"] if name.startswith(("token_", "alias_"))
     ),

@@ -27,6 +27,11 @@ async def is_secondary(view: StorageView) -> bool:
     return state is not None and state.following is not None and state.following.mode is Mode.PERFORMANCE
 
 
+def lacks_primary(view: StorageView) -> bool:
+    """Return whether a write to the mount would fail, because this performance secondary cannot reach its primary."""
+    return isinstance(view, View) and view.local() is not view and transaction_of(view).lacks_primary
+
+
 async def version_of(view: StorageView, path: str) -> RecordVersion:
     """Return the version of a committed record."""
     if not isinstance(view, View):

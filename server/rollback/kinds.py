@@ -153,8 +153,13 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
     "auth/aws/config/client": {"credentials": _stored("secret_key")},
     "auth/aws/role/": {"convert": _convert_aws_role, "assigned": ("role_id",)},
     "auth/azure/config": {"credentials": _stored("client_secret"), "convert": _with_delays_in_seconds},
+    "auth/azure/role/": {"ignored": frozenset({"vault_matching"})},
     "auth/gcp/config": {"credentials": _stored("credentials"), "convert": _convert_gcp_config},
-    "auth/gcp/role/": {"convert": _convert_gcp_role, "assigned": ("role_id",)},
+    "auth/gcp/role/": {
+        "convert": _convert_gcp_role,
+        "assigned": ("role_id",),
+        "ignored": frozenset({"vault_matching"}),
+    },
     "auth/jwt/config": {"credentials": _JWT},
     "auth/kerberos/config": {"credentials": _stored("keytab")},
     "auth/kerberos/config/ldap": {"credentials": _stored(*_LDAP)},
@@ -170,6 +175,7 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
     },
     "auth/userpass/users/": {"credentials": _password_hash},
     "aws/config/root": {"credentials": _stored("secret_key")},
+    "aws/roles/": {"ignored": frozenset({"vault_session_names"})},
     "database/config/": {
         "name": "database connection",
         "credentials": _connection_secrets,

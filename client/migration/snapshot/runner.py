@@ -35,6 +35,9 @@ _REJECTIONS = (
 )
 """The errors that concern only the step. Any other error interrupts the import."""
 
+_OPT_INS = frozenset({"vault_matching", "vault_session_names"})
+"""The parameters that make a role behave as in Vault. A cluster below feature level 6 gets the role without them."""
+
 _Outcome = tuple[Step, Sequence[str], errors.HoldfastError | None]
 
 
@@ -121,7 +124,7 @@ class _Sender:
     def _attempt(self, step: Step) -> list[_Outcome]:
         """Send a step. Halve a rejected batch until the invalid items are isolated."""
         try:
-            return [(step, self._send(step), None)]
+            return [(step, self._send_supported(step), None)]
         except _REJECTIONS as error:
             if len(step.names) == 1:
                 return [(step, (), error)]
@@ -131,6 +134,17 @@ class _Sender:
             data = {**step.data, step.batch_field: step.data[step.batch_field][half]}
             outcomes += self._attempt(replace(step, names=step.names[half], data=data))
         return outcomes
+
+    def _send_supported(self, step: Step) -> Sequence[str]:
+        try:
+            return self._send(step)
+        except errors.FailedPrecondition:
+            opt_ins = _OPT_INS.intersection(step.data) if step.kind.endswith(" role") else ()
+            if not opt_ins:
+                raise
+        data = {name: value for name, value in step.data.items() if name not in opt_ins}
+        notes = [f"it differs from Vault's until you raise the feature level and set {name}=true" for name in opt_ins]
+        return [*self._send(replace(step, data=data)), *notes]
 
     def _record(self, outcomes: Iterable[_Outcome]) -> None:
         for step, warnings, error in outcomes:

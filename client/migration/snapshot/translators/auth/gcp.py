@@ -42,3 +42,5 @@ def _role(fields: Fields) -> None:
     fields.copy_if_set("role_id", "bound_service_accounts", type="role_type")
     fields.convert(lambda labels: [f"{key}:{value}" for key, value in labels.items()], "bound_labels")
     fields.parameters["allow_gce_inference"] = bool(fields.take("allow_gce_inference"))  # the default is true
+    if fields.parameters.get("type") == "iam":
+        fields.parameters["vault_matching"] = True

@@ -45,6 +45,8 @@ def _convert_role(scope: Scope, role: Fields) -> dict[str, Any]:
         raise Unsupported("config/lease, which limits the lifetime of the role's users, was not imported")
     if types == ["iam_user", "federation_token"]:  # Holdfast too serves these only at creds/ and sts/, respectively
         role.ignore("prohibit_flexible_cred_path")
+    if "assumed_role" in types:
+        role.parameters["vault_session_names"] = True
     arns = [*role.take("policy_arns", ()), *role.take("role_arns", ())]
     if len(types) == len(arns) == 1 and role.take("prohibit_flexible_cred_path"):  # written with the deprecated arn
         return {**role.ignore("policy_arns", "role_arns", "version").finish(), "arn": arns[0]}
