@@ -19,7 +19,7 @@ from holdfast.client import local_node
 from holdfast.common.network.resolver import NODE_NAMES, SERVER_NAMES
 from holdfast.core.audit.broker import AuditBroker
 
-pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.modes", "tiers.durations"]
+pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.isolation", "support.modes", "tiers.durations"]
 
 # These suites start a contained machine or need large installs, and are collected only when they are named.
 collect_ignore = ["azure_clients", "pods", "programs", "systemd"]
