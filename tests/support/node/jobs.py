@@ -42,11 +42,12 @@ def _fatal(error: Exception) -> None:
 class LeaderJobs:
     """Lease expiration, housekeeping and the engines' periodic work. Restarting one acts like a new leader."""
 
-    def __init__(self, node: CoreNode, engines: Sequence[Engine]) -> None:
+    def __init__(self, node: CoreNode, engines: Sequence[Engine], methods: Sequence[Engine] = ()) -> None:
         self.rate_per_s = 1e9
         self.monotonic = 1000.0
         self.observer = Counts()
         self._engines = {engine.type: engine for engine in engines}
+        self._methods = {method.type: method for method in methods}
         self._runtime = Runtime(monotonic=lambda: self.monotonic, wall_clock=lambda: self._node.time)
         self.attach(node)
 
@@ -76,7 +77,7 @@ class LeaderJobs:
         self._periodic = PeriodicWork(
             self._node.consensus,
             engines=self._engines,
-            methods={},
+            methods=self._methods,
             run_subrequest=self._node.core.scheduled_requests.run,
             barrier=self._node.open_barrier,
             runtime=self._runtime,

@@ -2,11 +2,12 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -25,6 +26,16 @@ class VaultServer:
 
     address: str
     client: hvac.Client = field(repr=False)
+    output: Path = Path()
+
+    @property
+    def unseal_key(self) -> str:
+        """Vault prints it shortly after it has begun to serve."""
+        end = time.monotonic() + 60
+        while not (match := re.search(r"Unseal Key: (\S+)\n", self.output.read_text())):
+            assert time.monotonic() < end, "vault has printed no unseal key"
+            time.sleep(0.1)
+        return match[1]
 
     @property
     def environment(self) -> dict[str, str]:
@@ -37,24 +48,27 @@ def vault_command() -> str:
 
 
 @contextlib.contextmanager
-def vault_server(plugin_directory: Path | None = None, command: str = "") -> Iterator[VaultServer]:
-    """Run a server until the block ends. command: the binary of another version."""
+def vault_server(
+    plugin_directory: Path | None = None, command: str = "", variables: Mapping[str, str] | None = None
+) -> Iterator[VaultServer]:
+    """Run a server until the block ends. command: the binary of another version. variables: for its environment."""
     (port,) = free_ports(1)
     # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
     address = f"127.82.{port // 256}.{port % 256}:{port}"
-    with tempfile.TemporaryDirectory(prefix="holdfast-test-") as home:
+    with tempfile.TemporaryDirectory(prefix="holdfast-test-") as home, Path(home, "output").open("w") as output:
         environment = {"HOME": home, "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         # Without credentials, the cloud SDKs in Vault would ask the machine's metadata service for some.
         environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": address}
         # Any other request to a remote host fails at this proxy address. Go sends loopback requests directly.
         environment |= dict.fromkeys(("HTTP_PROXY", "HTTPS_PROXY"), f"http://{LOOPBACK}:1")
+        environment |= variables or {}
         flags = ["-dev", f"-dev-root-token-id={TOKEN}", f"-dev-listen-address={address}", "-dev-no-store-token"]
         flags += [f"-dev-plugin-dir={plugin_directory}"] if plugin_directory else []
         process = subprocess.Popen(
             [command or vault_command(), "server", *flags],
             env=environment,
             cwd=home,
-            stdout=subprocess.DEVNULL,
+            stdout=output,
             stderr=subprocess.DEVNULL,
         )
         try:
@@ -67,7 +81,7 @@ def vault_server(plugin_directory: Path | None = None, command: str = "") -> Ite
                 assert process.poll() is None, "vault ended"
                 assert time.monotonic() < end, "vault does not answer"
                 time.sleep(0.1)
-            yield VaultServer(f"http://{address}", client)
+            yield VaultServer(f"http://{address}", client, Path(output.name))
         finally:
             kill_with_plugins(process)
 
