@@ -6,7 +6,7 @@ CORRECTIONS = (
     Correction(
         area="restored rotations",
         change="After a restore, an unfinished rotation never sets its restored password. A static role gets a fresh"
-        " one, and a pending root password or KV value is only tested",
+        " one, and a pending root password or KV value is only tested. An HTTP rotator's rotation stops",
         action="After a restore, repeat the root and KV rotations that the snapshot had not finished",
         reason="security",
         check="your restore procedure",

@@ -48,7 +48,14 @@ STEP_S = 8.0
 PAUSE_S, PAUSE_S_MAX = 10, 600
 """The initial and maximum backoff after a failed step, in seconds."""
 
-_TEST_STEP = STEPS.index("testSecret")
+_REJECTED = (
+    "a restore brought back a pending value that does not work, and may have been retired: cancel this"
+    f" rotation, remove {PENDING} from its version, and start another"
+)
+_UNTESTED = (
+    "a restore brought back a pending value, and an HTTP rotator's test may not log in: cancel this rotation, move"
+    f" {CURRENT} to that version only if you can log in with it, remove {PENDING}, and start another"
+)
 
 _KIND = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,63}")
 
@@ -150,8 +157,8 @@ class _RotationStep:
             if (await self._secret()).number_of(rotation.version_id) is None:  # no value was generated yet
                 await intents.mark_current(self._view, self._path)
                 return self._at(rotation.step)
-            if rotator.type == HTTP and rotation.step <= _TEST_STEP:
-                return await self._test_restored(rotator)
+            if rotator.type == HTTP:
+                return self._halted(_UNTESTED)
         if rotator.type == HTTP:
             return await self._call(rotator, rotation.step)
         if rotation.step == 0:
@@ -163,23 +170,8 @@ class _RotationStep:
             await _threads(_call_http_rotator, rotator, self._event(step), Deadline(rotator.timeout))
         return self._at(step + 1)
 
-    async def _test_restored(self, rotator: Rotator) -> Rotation:
-        """Let an HTTP rotator test a restored pending value, without setting it."""
-        try:
-            after = await self._call(rotator, _TEST_STEP)
-        except (HoldfastError, NothingDone) as error:
-            if isinstance(error, Fatal) or (error.error if isinstance(error, NothingDone) else error).retryable:
-                raise
-            return self._halted()
-        await intents.mark_current(self._view, self._path)  # the value is in effect, and no later step sets it
-        return after
-
-    def _halted(self) -> Rotation:
-        """Stop a restored rotation whose value is not in effect. Further tests could lock the account."""
-        problem = (
-            "a restore brought back a pending value that does not work, and may have been retired: cancel this"
-            f" rotation, remove {PENDING} from its version, and start another"
-        )
+    def _halted(self, problem: str) -> Rotation:
+        """Stop a restored rotation whose value is not known to work. Further tests could lock the account."""
         return msgspec.structs.replace(self._rotation, tries=self._rotation.tries + 1, problem=problem, due=0)
 
     async def _secret(self) -> Secret:
@@ -282,7 +274,7 @@ class _RotationStep:
                 try:
                     await log_in(self._databases, rotator, new, Deadline(STEP_S))
                 except LoginRejected:
-                    return self._halted()
+                    return self._halted(_REJECTED)
             else:
                 await set_password(self._databases, rotator, new, current, admin, Deadline(STEP_S))
         current_number = secret.current

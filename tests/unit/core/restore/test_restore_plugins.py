@@ -175,16 +175,13 @@ def test_rotated_kv_secret_is_reported_until_its_next_rotation() -> None:
     run_with_plugins(test)
 
 
-@pytest.mark.parametrize("is_in_effect", [True, False])
-def test_http_rotator_only_tests_a_restored_value(is_in_effect: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_empty_test_of_an_http_rotator_does_not_confirm_a_restored_value(monkeypatch: pytest.MonkeyPatch) -> None:
     steps = []
 
     def respond(_rotator: Any, event: dict[str, str], _until: Any) -> None:
         steps.append(event["Step"])
         if event["Step"] == "setSecret":
             raise Unavailable("the response was lost")
-        if event["Step"] == "testSecret" and not is_in_effect:
-            raise FailedPrecondition("the login failed")
 
     async def test(site: Site) -> None:
         await site.write("secret/rotators/default", type="http", url="https://127.0.0.1:1/")
@@ -197,7 +194,8 @@ def test_http_rotator_only_tests_a_restored_value(is_in_effect: bool, monkeypatc
         steps.clear()
         await restore(site, snapshot)
         await asyncio.sleep(100)
-        assert steps[:2] == (["testSecret", "finishSecret"] if is_in_effect else ["testSecret"])
+        assert steps == []
+        assert "may not log in" in str((await read(site, "sys/attention"))["items"])
 
     monkeypatch.setattr(runner, "_call_http_rotator", respond)
     run_with_plugins(test)
