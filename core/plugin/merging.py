@@ -111,8 +111,20 @@ class Merge(Histories):
         synced = self.context.synced
         return synced is not None and (created is UNSET or created < synced)
 
+    def may_be_revived(self, created: datetime | UnsetType) -> bool:
+        """Return whether a restore may have brought back a serving key with this creation time."""
+        return self.context.after_restore and (created is UNSET or self.is_from_before_fork(created))
+
+    async def disables_deleted(self, created: datetime | UnsetType) -> bool:
+        """Return whether a deletion that has only a name disables the serving key with this creation time."""
+        if self.context.after_restore:
+            return self.may_be_revived(created)
+        return created is UNSET and await self.serving.feature_level() >= FeatureLevel.V0_7
+
     def propose_destruction(self, created: datetime | UnsetType) -> bool:
         """Propose an unsent deletion that has only a name, given the creation time of the serving key."""
+        if self.context.after_restore:
+            return False
         if self.is_from_before_fork(created):
             return self.propose(Step.RETIRE, "it was deleted, which destroys its key")
         return self.propose(
@@ -134,6 +146,8 @@ class ChangedObject:
     """Its API path, relative to the mount."""
     records: Records
     """Becomes `Merge.changed`. A restore keeps nothing else of the replaced state."""
+    is_choice: bool = False
+    """Whether it resolves another unsent change, and so is listed and applied only by its exact path."""
 
 
 Split = Callable[[Histories], AsyncIterator[ChangedObject]]

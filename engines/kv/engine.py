@@ -24,7 +24,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers.due_index import DUE
-from holdfast.core.plugin.merging import unversioned_keys
+from holdfast.core.plugin.mount_keys import mount_key_rule
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects
@@ -120,7 +120,7 @@ class KvEngine:
     help = "Versioned secrets, compatible with Vault's KV version 2."
     external_state = ExternalState(rotated=(ROTATED_SECRETS,))
     inventory = INVENTORY
-    merge_rules = (unversioned_keys("backup-key", "backup"),)
+    merge_rules = (mount_key_rule("backup-key", "backup"),)
     attention = (
         RecordCheck("rotation/", inspect_rotation),
         dataclasses.replace(SECRETS_CHECK, applies=lambda options: _version_of(options) != PLAIN),

@@ -372,6 +372,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
         key = await records.find(view, f"keys/{key_id}", Key) if key_id else None
         if key is None:
             raise InvalidArgument("the mount has no such key", field="key_ref")
+        key.check_enabled(key_id)
         return key_id, key.private
     if kind not in (INTERNAL, EXPORTED):
         raise InvalidArgument(

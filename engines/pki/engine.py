@@ -525,7 +525,7 @@ _AUTHORITIES = (
         "A key's metadata. The private key is never returned.",
         read=OperationSpec(issuers.read_key, "Read the key's metadata."),
         update=OperationSpec(
-            issuers.rename_key, "Rename the key.", {"key_name": issuers.NAME}, presentation=EDITS_ONLY
+            issuers.rename_key, "Rename, enable or disable the key.", issuers.KEY_SETTINGS, presentation=EDITS_ONLY
         ),
         delete=_update(issuers.remove_key, "Delete the key."),
         null_clears=True,

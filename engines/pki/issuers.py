@@ -47,6 +47,10 @@ NAME = Text(
     pattern=r"[\w.-]*",
     rule="letters, digits, dots, dashes and underscores",
 )
+KEY_SETTINGS: Mapping[str, Field] = {
+    "key_name": NAME,
+    "enabled": Boolean("Whether new issuers and CSRs can use the key. Needs feature level 6."),
+}
 URL_FIELDS: Mapping[str, Field] = {name: Texts(f"The URLs of the {name.replace('_', ' ')}.") for name in URLS}
 BUNDLE: Mapping[str, Field] = {
     "pem_bundle": Text(
@@ -138,6 +142,9 @@ async def _adopt(ctx: HandlerContext, view: StorageView, new_ids: Sequence[str])
     by_id = await reconciliation.reconcile(view, ctx.now)
     index = await records.load_index(view)
     signers = [issuer_id for issuer_id in new_ids if by_id[issuer_id].key_id]
+    for key_id in (by_id[issuer_id].key_id for issuer_id in signers):
+        if key := await records.find(view, f"keys/{key_id}", Key):
+            key.check_enabled(key_id)
     if signers and (not index.issuer or (index.follows and len(signers) == 1)):
         _update_index(view, index, issuer=signers[0])
     elif signers and index.follows:
@@ -365,10 +372,16 @@ async def read_key(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def rename_key(ctx: HandlerContext, view: StorageView) -> Response:
+    """Rename, enable or disable a key. With `enabled`, an omitted name stays."""
+    enabled = ctx.data["enabled"]
+    if enabled is not None:
+        (await view.feature_level()).require(FeatureLevel.V0_7, "Enabling or disabling a PKI key")
     index = await records.load_index(view)
     key_id = _require_id(records.resolve(index.keys, ctx.fields["key"], index.key), "key_ref")
     await effects.authorize_key(ctx, effects.RENAME_KEY, index, key_id)
-    if ctx.data["key_name"] != index.keys[key_id].name:
+    if enabled is not None and (key := await records.find(view, f"keys/{key_id}", Key)):
+        records.save(view, f"keys/{key_id}", msgspec.structs.replace(key, enabled=enabled))
+    if (ctx.data["key_name"] or enabled is None) and ctx.data["key_name"] != index.keys[key_id].name:
         check_name(ctx.data["key_name"], index.keys, "key_name")
         entry = msgspec.structs.replace(index.keys[key_id], name=ctx.data["key_name"])
         _update_index(view, index, keys={**index.keys, key_id: entry})
@@ -382,7 +395,8 @@ async def _key_response(ctx: HandlerContext, view: StorageView, key_id: str) -> 
     public = keys.load_public(keys.public_of(key.private))
     subject_key_id = x509.SubjectKeyIdentifier.from_public_key(public).digest.hex(":")  # type: ignore[arg-type]
     name = (await records.load_index(view)).keys[key_id].name
-    return Response(data={"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": subject_key_id})
+    data = {"key_id": key_id, "key_name": name, "key_type": key.type, "subject_key_id": subject_key_id}
+    return Response(data=data if key.enabled is msgspec.UNSET else {**data, "enabled": key.enabled})
 
 
 async def remove_key(ctx: HandlerContext, view: StorageView) -> Response:

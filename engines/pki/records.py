@@ -29,7 +29,7 @@ from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
 from holdfast.core.plugin.records import save as save
 from holdfast.core.plugin.times import go_duration
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 USAGES = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")
 ALWAYS_ERR = "always_enforce_err"
@@ -183,6 +183,13 @@ class Key(Record, frozen=True, kw_only=True):
 
     private: bytes
     type: str
+    enabled: bool | msgspec.UnsetType = msgspec.UNSET
+    """False rejects new issuers and CSRs. Existing issuers follow their `usage`, so that they can still sign CRLs."""
+
+    def check_enabled(self, key_id: str) -> None:
+        """Raise FailedPrecondition if the key is disabled."""
+        if self.enabled is False:
+            raise FailedPrecondition(f"the key is disabled: use a new one, or write enabled=true to key/{key_id}")
 
     def __repr__(self) -> str:
         return "<Key>"

@@ -10,10 +10,12 @@ from __future__ import annotations
 
 import hashlib
 import uuid
+from datetime import datetime
 
 import msgspec
 
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.merging import creation_time
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
@@ -32,6 +34,10 @@ class Authority(msgspec.Struct, frozen=True, kw_only=True):
     written: str = ""
     """The public key as the client sent it, with its comment. Terraform replaces a CA that reads back otherwise."""
     name: str | msgspec.UnsetType = msgspec.UNSET
+    enabled: bool | msgspec.UnsetType = msgspec.UNSET
+    """Whether it signs. Its public key is served either way."""
+    default_since: datetime | msgspec.UnsetType = msgspec.UNSET
+    """Shows after a failover whether an unsent deletion of `ca` meant this key. Stored from feature level 6."""
 
     @property
     def id(self) -> str:
@@ -82,14 +88,14 @@ async def store(view: StorageView, authority: Authority) -> None:
     save(view, await _path(view, authority), authority)
 
 
-async def store_as_default(view: StorageView, authority: Authority) -> None:
+async def store_as_default(view: StorageView, authority: Authority, now: datetime) -> None:
     """Make an issuer the default, and keep the previous one as another issuer."""
     previous = await find_default(view)
     if previous is not None and previous.public != authority.public:
         save(view, f"issuers/{previous.id}", previous)
     if await view.get(f"issuers/{authority.id}") is not None:
         view.delete(f"issuers/{authority.id}")
-    save(view, "ca", authority)
+    save(view, "ca", msgspec.structs.replace(authority, default_since=await creation_time(view, now)))
 
 
 async def delete(view: StorageView, authority: Authority) -> None:

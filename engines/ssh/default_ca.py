@@ -76,7 +76,7 @@ async def make_authority(ctx: HandlerContext, view: StorageView) -> Response:
             " to trust it any more"
         )
     authority = await from_request(ctx)
-    await authorities.store_as_default(view, await authorities.find_issuer(view, authority.id) or authority)
+    await authorities.store_as_default(view, await authorities.find_issuer(view, authority.id) or authority, ctx.now)
     is_returned = not data["private_key"] or (ctx.like_vault and data["generate_signing_key"] is None)
     return Response(data={"public_key": format_public_key(ctx, authority)} if is_returned else None)
 

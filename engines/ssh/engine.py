@@ -60,7 +60,7 @@ from holdfast.engines.ssh.role import (
     role_from_request,
     signer_risks,
 )
-from holdfast.proto.errors import InvalidArgument
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 
 class _Caseless(Text):
@@ -316,6 +316,10 @@ async def _sign_public_key(ctx: HandlerContext, view: StorageView, role: Role, p
     serial = int.from_bytes(ctx.random_bytes(8), "big") >> 1
     now = int(ctx.now.timestamp())
     authority = await authorities.load_issuer(view, role.issuer_ref or authorities.DEFAULT)
+    if authority.enabled is False:
+        raise FailedPrecondition(
+            f"the issuer is disabled: add another at issuers/import, or write enabled=true to issuer/{authority.id}"
+        )
     template = keys.CertificateTemplate(
         nonce=ctx.random_bytes(32),
         public=public.blob,

@@ -99,10 +99,12 @@ async def _read_public_key(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(raw=RawBody(content_type="text/plain", body=f"{authority.public}\n".encode()))
 
 
-async def _rename(ctx: HandlerContext, view: StorageView) -> Response:
+async def _update(ctx: HandlerContext, view: StorageView) -> Response:
     await _require_level(view)
     before = await _existing(ctx, view)
     after = await _with_name(view, before, ctx.data["issuer_name"])
+    if ctx.data["enabled"] is not None:
+        after = msgspec.structs.replace(after, enabled=ctx.data["enabled"])
     await authorities.store(view, after)
     warnings = await _warn_of_roles(view, {before.name or ""} - {after.name or ""})
     return Response(data=_to_response(ctx, after), warnings=warnings)
@@ -133,7 +135,7 @@ async def _write_default(ctx: HandlerContext, view: StorageView) -> Response:
 async def _make_default(ctx: HandlerContext, view: StorageView, authority: Authority) -> None:
     if await authorities.find_default(view):
         await ctx.authorize(_DELETE, {}, advice="replacing the default issuer counts as deleting config/ca")
-    await authorities.store_as_default(view, authority)
+    await authorities.store_as_default(view, authority, ctx.now)
 
 
 async def _require_level(view: StorageView) -> None:
@@ -172,12 +174,14 @@ async def _warn_of_roles(view: StorageView, references: set[str]) -> tuple[str, 
     return (f"these roles cannot sign until you change their issuer_ref: {', '.join(names)}",) if names else ()
 
 
-def _to_response(ctx: HandlerContext, authority: Authority) -> dict[str, str]:
+def _to_response(ctx: HandlerContext, authority: Authority) -> dict[str, Any]:
     public_key = default_ca.format_public_key(ctx, authority)
-    return {"issuer_id": authority.id, "issuer_name": authority.name or "", "public_key": public_key}
+    state = {} if authority.enabled is msgspec.UNSET else {"enabled": authority.enabled}
+    return {"issuer_id": authority.id, "issuer_name": authority.name or "", "public_key": public_key, **state}
 
 
 _NAME_HELP = "The name of the issuer."
+_SETTINGS = {"issuer_name": Text(_NAME_HELP), "enabled": Boolean("Whether the issuer signs certificates.")}
 _IMPORT = {**default_ca.AUTHORITY, "set_default": Boolean("Make it the default issuer at once.", default=False)}
 _REFERENCE = {"issuer_ref": Capture("The ID or name of the issuer, or default.", ISSUER_REFERENCE)}
 
@@ -203,7 +207,7 @@ PATHS = (
         {
             Operation.READ: OperationSpec(_read, "Read an issuer."),
             Operation.UPDATE: OperationSpec(
-                _rename, "Rename an issuer.", {"issuer_name": Text(_NAME_HELP)}, presentation=EDITS_ONLY
+                _update, "Rename, enable or disable an issuer.", _SETTINGS, presentation=EDITS_ONLY
             ),
             Operation.DELETE: OperationSpec(_delete, "Delete an issuer with its key."),
         },

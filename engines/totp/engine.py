@@ -125,7 +125,8 @@ class TotpEngine:
         if enabled is not msgspec.UNSET:
             (await view.feature_level()).require(FeatureLevel.V0_7, "Enabling or disabling a TOTP key")
             if not (data["generate"] or data["url"] or data["key"]):
-                _KEYS.save(ctx, view, msgspec.structs.replace(await _KEYS.load(ctx, view), enabled=enabled))
+                stored = await _KEYS.load(ctx, view)
+                _KEYS.save(ctx, view, msgspec.structs.replace(stored, enabled=enabled, validate_only=msgspec.UNSET))
                 return Response()
         if data["generate"]:
             if data["url"] or data["key"]:
@@ -147,6 +148,11 @@ class TotpEngine:
     async def code(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Generate the current code."""
         key = await _load_enabled(ctx, view)
+        if key.validate_only is True:
+            raise FailedPrecondition(
+                "this key was adopted after a restore, so it only validates codes: replace it, or write enabled=true"
+                " to keys/<name>"
+            )
         return Response(data={"code": key.code(key.period_at(ctx.now))})
 
     async def check(self, ctx: HandlerContext, view: StorageView) -> Response:

@@ -20,12 +20,12 @@ async def _merge(merge: Merge) -> None:
     other = await find(merge.other, path, Key)
     if other is None:
         if serving is not None:
-            _repeat_deletion(merge, serving)
+            await _repeat_deletion(merge, serving)
     elif serving is None:
         if other.enabled is not UNSET and merge.may_have_been_deleted(other.created):  # nothing else rewrites a key
             await _recover(merge, other, "the primary may have deleted this key")
         elif merge.propose(Step.ADOPT, "the key was created"):
-            await _add(merge, merge.name, other)
+            await _add(merge, merge.name, replace(other, validate_only=True) if merge.context.after_restore else other)
     elif serving.secret != other.secret:
         if merge.was_replaced(serving.created, other.created):
             _disable(merge, serving, "the key was replaced")
@@ -38,10 +38,9 @@ async def _merge(merge: Merge) -> None:
             save(merge.serving, path, configured)
 
 
-def _repeat_deletion(merge: Merge, serving: Key) -> None:
-    if merge.context.after_restore:
-        if serving.created is UNSET or merge.is_from_before_fork(serving.created):
-            _disable(merge, serving, "the key was deleted")
+async def _repeat_deletion(merge: Merge, serving: Key) -> None:
+    if await merge.disables_deleted(serving.created):
+        _disable(merge, serving, "the key was deleted, so it is disabled")
     elif merge.propose_destruction(serving.created):
         merge.serving.delete(_KEYS + merge.name)
         merge.serving.delete(_USED + merge.name)

@@ -204,8 +204,9 @@ async def _version_from_request(ctx: HandlerContext, view: StorageView, kind: Ke
     hashed = _HASHES.get((ctx.data["hash_function"] or "sha256").lower().replace("-", ""))
     if hashed is None or (ctx.like_vault and ctx.data["hash_function"] == ""):
         raise InvalidArgument(f"hash_function must be one of {', '.join(_HASHES).upper()}", field="hash_function")
-    wrapping = await store.wrapping_key(view)
-    unwrapped = None if wrapping is None else await ctx.compute(_unwrap_key, wrapping, wrapped, hashed)
+    unwrapped = None
+    for wrapping in await store.unwrapping_keys(view):
+        unwrapped = unwrapped or await ctx.compute(_unwrap_key, wrapping, wrapped, hashed)
     if unwrapped is None:
         raise InvalidArgument(
             "ciphertext cannot be decrypted: send a 32-byte AES key, encrypted with RSA-OAEP for this mount's"

@@ -21,8 +21,8 @@ from holdfast.core.plugin.merging import (
     MergeRule,
     Step,
     group_with_ids,
-    unversioned_keys,
 )
+from holdfast.core.plugin.mount_keys import mount_key_rule
 from holdfast.core.plugin.names import paced
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_creation import check_restorable, generate_version, new_id, with_separate_cbc
@@ -162,7 +162,8 @@ class _KeyMerge:
         await _save(merge, self._serving, _Stored(self._key, self._deletion), self._secrets)
         if numbers := sorted({*colliding, *self._unseen_trimmed()}):
             detail = f"each history has its own version {format_ranges(numbers)}"
-            await _recover(merge, self._serving.key, self._other, self._available, detail)
+            recovered = numbers if self._other.in_hsm else self._available  # an HSM object belongs to one key
+            await _recover(merge, self._serving.key, self._other, recovered, detail)
 
     def _unseen_trimmed(self) -> set[int]:
         """Return the other history's versions whose numbers the serving one has used and trimmed meanwhile."""
@@ -284,15 +285,6 @@ class _KeyMerge:
 
 async def _recover(merge: Merge, serving: Key, other: Key, numbers: Collection[int], detail: str) -> None:
     """Store the other key under the operator's name, disabled and with the stricter restrictions of both."""
-    is_same_key = serving is not other and serving.id == other.id
-    if other.in_hsm and is_same_key:  # deleting either of two keys with one label would destroy both
-        objects = (
-            version.hsm.hex() for number, version in other.versions.items() if version != serving.versions.get(number)
-        )
-        merge.propose(
-            Step.MANUAL, f"{detail}: the other stays in the HSM ({label_of(other.id)}, ID {', '.join(objects)})"
-        )
-        return
     if not merge.propose(Step.RECOVER, detail):
         return
     if await _load(merge.serving, merge.context.new_name):
@@ -449,6 +441,6 @@ MERGE_RULES = (
         split=_split,
         merge=_merge,
     ),
-    unversioned_keys("wrapping", "wrapping_key"),
-    unversioned_keys("config/backup-key", "sealed-backup"),
+    mount_key_rule("wrapping", "wrapping_key"),
+    mount_key_rule("config/backup-key", "sealed-backup"),
 )

@@ -27,6 +27,7 @@ from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.core.plugin.helpers.hour_index import entry_at
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
+from holdfast.core.plugin.mount_keys import load_adopted_keys
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.transit.keyring import Key, Material
@@ -95,6 +96,12 @@ async def wrapping_key(view: StorageView) -> bytes | None:
     """Return the private wrapping key for imports, or None if it has not been generated yet."""
     record = await view.get(_WRAPPING)
     return None if record is None else _material(record).key
+
+
+async def unwrapping_keys(view: StorageView) -> list[bytes]:
+    """Return the private wrapping key, if any, and those that were adopted from other histories."""
+    stored = [await view.get(_WRAPPING), *await load_adopted_keys(view, _WRAPPING)]
+    return [_material(record).key for record in stored if record is not None]
 
 
 def save_wrapping_key(view: StorageView, key: bytes) -> None:
@@ -193,10 +200,11 @@ def remove_metadata(view: StorageView, name: str, key: Key) -> None:
 
 def remove_material(view: StorageView, key: Key) -> None:
     """Permanently delete the material of all versions of a key."""
-    for version in key.versions:
-        view.delete(f"material/{key.id}/{version}")
-    if key.in_hsm:
-        mark_for_destruction(view, label_of(key.id))
+    for number, version in key.versions.items():
+        if version.hsm:  # a recovered key may have the same label
+            mark_for_destruction(view, f"{label_of(key.id)}:{version.hsm.hex()}")
+        else:
+            view.delete(f"material/{key.id}/{number}")
 
 
 async def upsert_disabled(view: StorageView) -> bool:

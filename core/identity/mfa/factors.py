@@ -82,6 +82,11 @@ async def verify_code(view: StorageView, entity_id: str, method: Method, code: s
             f"permission denied: you are not enrolled in the MFA method {method.display_name} yet: ask an operator to"
             " enroll you (identity/mfa/method/totp/admin-generate)"
         )
+    if factor.key.enabled is False:
+        raise PermissionDenied(
+            "permission denied: your MFA secret is disabled, because it was destroyed before a restore or a failover:"
+            " ask an operator to replace it (admin-destroy, then admin-generate)"
+        )
     retry_at = factor.opens(method.attempts_max)
     if retry_at is not None and now < retry_at:
         raise PermissionDenied(

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
+from msgspec.structs import replace
+
 from holdfast.core.identity.mfa.factors import Factor
 from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
@@ -31,11 +33,27 @@ async def _merge(merge: Merge) -> None:
                 await _adopt(merge, path, other)
         elif other is not None:
             if serving.key.secret != other.key.secret:
-                merge.propose(Step.MANUAL, "the entity was enrolled again: if it lacks the serving key, repeat that")
-        elif merge.context.after_restore:
-            merge.propose(Step.MANUAL, "the MFA key was destroyed: destroy it again if it must not be used")
+                _report_collision(merge, path, serving, other)
+            elif other.key.enabled is False:
+                _disable(merge, path, serving)
+        elif await merge.disables_deleted(serving.key.created):
+            _disable(merge, path, serving)
         elif merge.propose_destruction(serving.key.created):
             merge.serving.delete(path)
+
+
+def _report_collision(merge: Merge, path: str, serving: Factor, other: Factor) -> None:
+    created = serving.key.created
+    if merge.may_be_revived(created) or merge.was_replaced(created, other.key.created):
+        _disable(merge, path, serving)
+    merge.propose(
+        Step.MANUAL, "the entity was enrolled again: to use that key, run admin-destroy, and repeat this command"
+    )
+
+
+def _disable(merge: Merge, path: str, serving: Factor) -> None:
+    if serving.key.enabled is not False and merge.propose(Step.RETIRE, "the MFA key was destroyed, so it is disabled"):
+        save(merge.serving, path, replace(serving, key=replace(serving.key, enabled=False)))
 
 
 async def _adopt(merge: Merge, path: str, other: Factor) -> None:

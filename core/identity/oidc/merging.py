@@ -65,7 +65,10 @@ async def _recover(merge: Merge, other: Key) -> None:
 
 async def _repeat_deletion(merge: Merge, key: Key) -> Key | None:
     if not merge.context.after_restore:
-        return None if merge.propose_destruction(key.rotated) else key
+        if merge.is_from_before_fork(key.rotated):
+            return None if merge.propose_destruction(key.rotated) else key
+        detail = "it was deleted, but the primary has rotated or replaced it, so it only stops signing"
+        return replace(key, allowed=()) if key.allowed and merge.propose(Step.RETIRE, detail) else key
     if not merge.propose(Step.RETIRE, "the key was deleted"):
         return key
     return replace(await _withdraw(merge, key, _ids(key)), allowed=())

@@ -145,6 +145,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     latest: the versions are numbered from 1 to this; 0 while the first is pending.
     versions: the latest version, and those that `store` has not moved to their own records. They override a copy there.
     moved_hsm_keys: the HSM keys of the versions that were moved.
+    borrowed_hsm_keys: for a recovered certificate, the HSM keys that only the original may destroy.
     longest_s: the mount's maximum TTL when the policy was written.
     failed, again_at: the error of the last failed renewal, and the time of the retry.
     protected: whether the certificate was deleted under purge protection.
@@ -156,6 +157,7 @@ class ManagedCertificate(Record, frozen=True, kw_only=True, omit_defaults=True):
     latest: int = 0
     versions: dict[int, Version] = {}  # noqa: RUF012  (msgspec copies it)
     moved_hsm_keys: tuple[bytes, ...] = ()
+    borrowed_hsm_keys: tuple[bytes, ...] = ()
     pending: Pending | None = None
     longest_s: int = 0
     failed: str = ""

@@ -176,7 +176,7 @@ def pending_to_response(name: str, pending: Pending) -> dict[str, str]:
 def discard_pending_hsm_key(view: StorageView, managed: ManagedCertificate) -> None:
     """Schedule the HSM key of an abandoned pending request for destruction, unless a version uses it."""
     key_id = managed.pending.hsm if managed.pending else b""
-    if key_id and key_id not in managed.hsm_keys:
+    if key_id and key_id not in (*managed.hsm_keys, *managed.borrowed_hsm_keys):
         mark_for_destruction(view, f"{label_of(managed.id)}:{key_id.hex()}")
 
 
@@ -197,8 +197,9 @@ async def remove(view: StorageView, name: str, managed: ManagedCertificate) -> N
             view.delete(f"{KEYS}/{managed.id}/{number}")
             if is_separated:
                 view.delete(_version_path(managed, number))
-    if managed.hsm_keys or (managed.pending and managed.pending.hsm):
-        mark_for_destruction(view, label_of(managed.id))
+    discard_pending_hsm_key(view, managed)
+    for key_id in sorted(managed.hsm_keys.difference(managed.borrowed_hsm_keys)):  # another may have the same label
+        mark_for_destruction(view, f"{label_of(managed.id)}:{key_id.hex()}")
     _schedule(view, name, managed, None)
 
 

@@ -3,9 +3,9 @@
 See `core/merge/DESIGN.md`.
 """
 
-from holdfast.core.plugin.merging import unversioned_keys
+from holdfast.core.plugin.mount_keys import mount_key_rule
 from holdfast.engines.pki.merging.issuers import ISSUERS
 from holdfast.engines.pki.merging.managed import MANAGED_CERTIFICATES
 from holdfast.engines.pki.merging.revocations import REVOCATIONS
 
-MERGE_RULES = (REVOCATIONS, ISSUERS, MANAGED_CERTIFICATES, unversioned_keys("backup-key", "managed/backup"))
+MERGE_RULES = (REVOCATIONS, ISSUERS, MANAGED_CERTIFICATES, mount_key_rule("backup-key", "managed/backup"))

@@ -15,7 +15,7 @@ from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeR
 from holdfast.core.plugin.names import paced
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuers import check_name
-from holdfast.engines.pki.records import Index, IndexEntry, Issuer
+from holdfast.engines.pki.records import Index, IndexEntry, Issuer, Key
 
 _INDEX = "index"
 _ISSUERS = "issuers/"
@@ -72,7 +72,7 @@ async def _merge(merge: Merge) -> None:
     if merge.name == _INDEX:
         index = await _merge_defaults(merge, before, other)
     elif merge.name.startswith(_KEYS):
-        index = _merge_key(merge, before, other, object_id)
+        index = await _merge_key(merge, before, other, object_id)
     elif merge.is_deleted(merge.name):
         index = await _repeat_deletion(merge, before, object_id)
     else:
@@ -94,16 +94,19 @@ async def _merge_defaults(merge: Merge, index: Index, other: Index) -> Index:
     return configured if differs and merge.propose(Step.CONFIGURE, _SETTINGS_DIFFER) else index
 
 
-def _merge_key(merge: Merge, index: Index, other: Index, key_id: str) -> Index:
+async def _merge_key(merge: Merge, index: Index, other: Index, key_id: str) -> Index:
     if key_id not in index.keys:
         is_new = merge.changed.get(merge.name) and not _find_equal(index.keys, other.keys[key_id])
         return (
             _add_key(merge, index, other, key_id) if is_new and merge.propose(Step.ADOPT, "it was created") else index
         )
+    if (other_key := records.decoded(Key, merge.changed.get(merge.name))) and other_key.enabled is False:
+        await _disable_key(merge, "the key was disabled")
     if not merge.is_deleted(merge.name):
         return replace(index, keys=_renamed(merge, index.keys, key_id, other.keys.get(key_id, index.keys[key_id])))
     if merge.context.after_restore:
-        merge.propose(Step.MANUAL, "it was deleted, and only its issuers can be disabled: delete it again if necessary")
+        if await _disable_key(merge, "the key was deleted"):
+            await _stop_issuers(merge, index, key_id)
     elif any(entry.key_id == key_id for entry in index.issuers.values()):
         merge.propose(Step.MANUAL, "it was deleted, but an issuer of the primary uses it")
     elif merge.propose(Step.RETIRE, "the key was deleted"):
@@ -112,12 +115,27 @@ def _merge_key(merge: Merge, index: Index, other: Index, key_id: str) -> Index:
     return index
 
 
+async def _disable_key(merge: Merge, detail: str) -> bool:
+    key = await records.find(merge.serving, merge.name, Key)
+    if key is None or key.enabled is False or not merge.propose(Step.RETIRE, detail):
+        return False
+    records.save(merge.serving, merge.name, replace(key, enabled=False))
+    return True
+
+
+async def _stop_issuers(merge: Merge, index: Index, key_id: str) -> None:
+    """Also covers those that were created since the restore."""
+    async for issuer_id, entry in paced(index.issuers.items()):
+        if entry.key_id == key_id and (issuer := await records.find(merge.serving, _ISSUERS + issuer_id, Issuer)):
+            records.save(merge.serving, _ISSUERS + issuer_id, _not_issuing(issuer))
+
+
 def _add_key(merge: Merge, index: Index, other: Index, key_id: str) -> Index:
-    record = merge.changed.get(_KEYS + key_id)
-    if record is None or _find_equal(index.keys, other.keys[key_id]):
+    key = records.decoded(Key, merge.changed.get(_KEYS + key_id))
+    if key is None or _find_equal(index.keys, other.keys[key_id]):
         return index
     entry = other.keys[key_id]
-    merge.serving.put(_KEYS + key_id, record)
+    records.save(merge.serving, _KEYS + key_id, replace(key, enabled=False) if merge.context.after_restore else key)
     keys = index.keys | {key_id: replace(entry, name="") if _is_taken(index.keys, entry.name) else entry}
     return replace(index, keys=keys, key=index.key or (key_id if other.key == key_id else ""))
 

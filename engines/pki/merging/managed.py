@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from holdfast.common.number_ranges import format_ranges
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
-from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, label_of
+from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER
 from holdfast.core.plugin.helpers.soft_delete import rules
 from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step, group_with_ids
 from holdfast.engines.pki.managed import store, withheld_keys
@@ -185,11 +185,13 @@ async def _repeat_deletion(merge: Merge, serving: ManagedCertificate, deleted: M
         await store.save(view, merge.name, serving, changed)
 
 
+def _all_hsm_keys(managed: ManagedCertificate | None) -> set[bytes]:
+    if managed is None:
+        return set()
+    return managed.hsm_keys | ({managed.pending.hsm} if managed.pending and managed.pending.hsm else set())
+
+
 async def _recover(merge: Merge, serving: ManagedCertificate, other: ManagedCertificate, detail: str) -> None:
-    in_hsm = bool(other.hsm_keys or (other.pending and other.pending.hsm))
-    if in_hsm and serving is not other and serving.id == other.id:  # purging one would destroy both, by their label
-        merge.propose(Step.MANUAL, f"{detail}: the other key stays in the HSM ({label_of(other.id)})")
-        return
     if not merge.propose(Step.RECOVER, detail):
         return
     if await store.find(merge.serving, merge.context.new_name) is not None:
@@ -200,9 +202,12 @@ async def _recover(merge: Merge, serving: ManagedCertificate, other: ManagedCert
         number: replace(version, enabled=False, exportable=version.exportable and exportable)
         for number, version in (await _versions(merge.other, other)).items()
     }
+    new_id = merge.context.random_bytes(16).hex()
+    borrowed = _all_hsm_keys(other) & _all_hsm_keys(await store.find(merge.serving, merge.name))
     recovered = replace(
         other,
-        id=other.id if in_hsm else merge.context.random_bytes(16).hex(),
+        id=f"{other.id}.{new_id}" if _all_hsm_keys(other) else new_id,  # see `label_of`
+        borrowed_hsm_keys=tuple(sorted(borrowed.union(other.borrowed_hsm_keys))),
         versions=versions,
         policy=replace(other.policy, exportable=other.policy.exportable and exportable),
         pending=other.pending and replace(other.pending, enabled=False),

@@ -16,6 +16,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from holdfast.core.plugin.contract import Compute, HandlerContext, StorageView
+from holdfast.core.plugin.mount_keys import load_adopted_keys
 from holdfast.core.request import Operation
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.bad_records import UndecodableRecord
@@ -58,7 +59,7 @@ async def encrypt_backup(context: BackupContext, view: StorageView, path: str, k
 
 async def decrypt_backup(view: StorageView, path: str, kind: str, backup: bytes) -> bytes:
     """Decrypt a backup. Raises InvalidArgument unless this mount created it for this kind of object."""
-    keys = [await _key(view, path), *_derive_keys(view, path)]
+    keys = [await _key(view, path), *_derive_keys(view, path), *await load_adopted_keys(view, path)]
     nonce, text = backup[1 : 1 + _NONCE_BYTES], backup[1 + _NONCE_BYTES :]
     is_well_formed = backup.startswith(_FORMAT) and len(nonce) == _NONCE_BYTES
     for key in filter(None, keys if is_well_formed else ()):

@@ -106,8 +106,8 @@ def require_hsm(hsm: Hsm) -> None:
 
 
 def label_of(key_id: str) -> str:
-    """Return the HSM label of all objects of a key."""
-    return f"holdfast-{key_id}"
+    """Return the HSM label of all objects of a key. A recovered key's ID may add a suffix to the original's."""
+    return f"holdfast-{key_id.partition('.')[0]}"
 
 
 def mark_for_destruction(view: StorageView, leftover: str, after: int = 0) -> None:

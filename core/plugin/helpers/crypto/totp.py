@@ -40,6 +40,8 @@ class Key(Redacted, frozen=True, kw_only=True):
     created: datetime | UnsetType = UNSET
     """Tells keys with one name apart after a failover. It is stored from feature level 6, like `enabled`."""
     enabled: bool | UnsetType = UNSET
+    validate_only: bool | UnsetType = UNSET
+    """Set if the repair of a restore added the key, until it is enabled."""
 
     def period_at(self, now: datetime) -> int:
         """Return the number of the period that contains a time, counted from 1970."""

@@ -85,7 +85,7 @@ KINDS = {
     "TOTP key": simple(
         "mounts/totp", "totp/keys/x", {"enabled": True}, generate=True, issuer="a", account_name="b", qr_size=0
     ),
-    "SSH CA": Kind(mount="mounts/ssh", create=[write("ssh/config/ca", key_type="ed25519")]),
+    "SSH CA": simple("mounts/ssh", "ssh/config/ca", key_type="ed25519"),
     "issuer": Kind(
         mount="mounts/pki",
         create=[
