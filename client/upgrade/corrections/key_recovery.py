@@ -13,6 +13,14 @@ CORRECTIONS = (
         check="your failover procedure",
     ),
     Correction(
+        area="unsent root credentials",
+        change="`unsent apply -force` keeps the new primary's root password or cloud key if the unsent one differs,"
+        " and lists that connection as blocked",
+        action="If the primary's does not work, run `unsent apply -force PATH/use-unsent`",
+        reason="safety",
+        check="your failover procedure",
+    ),
+    Correction(
         area="keys after a restore",
         change="A restore retains the later keys for `snapshot repair`, and lists the keys and credentials that it"
         " revived. `attention` has an item until they are resolved",

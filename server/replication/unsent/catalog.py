@@ -191,12 +191,12 @@ class Catalog:
         hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
         rules = list(hooks.merge_rules)
         if not self._is_kv(name):
-            rules += [keep_later_passwords(one) for one in hooks.external_state.rotated if one.path.endswith("/")]
+            rules += [keep_later_passwords(one) for one in hooks.external_state.rotated]
         merged = MergedArea(self._retained, area, paths, rules, self._context)
         yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged.plan_other_records))
         async for rule, changed in merged.split(txn):
             plan = partial(self._plan_engine, scope, uuid, partial(merged.plan_object, rule, changed))
-            yield self._change(mount_path + changed.path, rule.kind, plan)
+            yield replace(self._change(mount_path + changed.path, rule.kind, plan), is_choice=changed.is_choice)
 
     async def _of_identity(self, area: str, scope: Scope, paths: list[str], txn: Transaction) -> AsyncIterator[Change]:
         base = f"{scope.path}identity/"

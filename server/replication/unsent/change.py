@@ -61,6 +61,7 @@ class Change:
     path: the API path, with its namespace.
     plan: returns how to re-apply it, or None if the present state already includes the change.
     orphans: whether it detaches a token from its parent.
+    is_choice: whether only its exact path selects it.
     """
 
     path: str
@@ -68,6 +69,12 @@ class Change:
     epoch: str
     plan: Callable[[Transaction], Awaitable[Plan | None]]
     orphans: bool = False
+    is_choice: bool = False
+
+    def is_selected(self, prefix: str) -> bool:
+        """Return whether a path selects this change. prefix: empty, or with a final "/"."""
+        path = f"{self.path}/"
+        return path == prefix if self.is_choice else path.startswith(prefix)
 
 
 async def plan_records(retained: Retained, prefix: str, paths: Sequence[str], txn: Transaction) -> Plan | None:

@@ -21,6 +21,7 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.server.replication.unsent.change import Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
+from holdfast.server.replication.unsent.root_credentials import RootCredentials
 from holdfast.storage.transaction import Transaction
 
 _COMPLETED = "merged"
@@ -35,7 +36,9 @@ async def _report(problem: str, merge: Merge) -> None:
 
 
 def keep_later_passwords(declared: RotatedRecords[Any]) -> MergeRule:
-    """Return the rule that keeps a password which the primary has set after the unsent one."""
+    """Return the rule that keeps a password which the primary may have set after the unsent one."""
+    if declared.served is None and declared.rotate is None:  # a rotation may need the current password
+        return RootCredentials(declared).rule
 
     def is_later(serving: Any, other: Any) -> bool:
         differs = declared.password(serving) != declared.password(other)

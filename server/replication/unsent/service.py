@@ -230,7 +230,7 @@ class UnsentChanges:
     async def _select(self, catalogs: Sequence[Catalog], path: str) -> list[Change]:
         prefix = f"{path.strip('/')}/".lstrip("/")
         changes = [change for catalog in catalogs for change in await catalog.changes(self._begin())]
-        return [change for change in changes if f"{change.path}/".startswith(prefix)]
+        return [change for change in changes if change.is_selected(prefix)]
 
     @asynccontextmanager
     async def _catalogs(self, forced: Collection[Step] = (), new_name: str = "") -> AsyncIterator[list[Catalog]]:
