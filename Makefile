@@ -21,6 +21,7 @@ PYTEST := $(BIN)/pytest -q $(TEST_FLAGS)
 PYTEST_BY_FILE := $(PYTEST) -n $(JOBS) --dist loadfile --no-loadscope-reorder
 SIMULATE := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate.py
 SIMULATE_REPLICATION := env PYTHONPATH=tests $(BIN)/python tests/simulation/simulate_replication.py
+BUILD_RUST_CLIENT := CARGO_PROFILE_DEV_DEBUG=0 cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
 INSTALL := PYTHON=$(PYTHON) packaging/install-locked
 NODE_EXTRAS := server,aws,azure,gcp,databases,mongodb,redis,pkcs11,ldap,radius,age,pgp
 COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-trusted-host --strip-extras \
@@ -29,7 +30,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -96,7 +97,7 @@ test-long: dev ## run only the slow tests: kills, failovers, migrations, memory 
 	@$(PYTEST_BY_FILE) -m "slow and not exhaustive" $(TESTS)
 
 test-exhaustive: vault-versions ## run the tests that CI omits: repetitions, full comparisons with Vault, more property examples, self-checks of the tools
-	@! command -v cargo > /dev/null || cargo build -q --locked --manifest-path tests/clients/rust/Cargo.toml --target-dir $(VENV)/rust
+	@! command -v cargo > /dev/null || $(BUILD_RUST_CLIENT)
 	@! command -v go > /dev/null || CGO_ENABLED=0 go build -C tests/plugins -buildvcs=false '-gcflags=all=-N -l -dwarf=false' \
 		-o "$(abspath $(VENV))/vault-plugin-secrets-kv" github.com/hashicorp/vault-plugin-secrets-kv/cmd/vault-plugin-secrets-kv
 	@! command -v micromamba > /dev/null || test -d $(VENV)/terraform-aws/plugins || \
@@ -320,6 +321,11 @@ test-pods: dev ## build the image, and operate the Helm chart under a real kubel
 test-azure-clients: dev ## install Azure's Java and JavaScript SDKs and az, and run them through restores and failovers
 	@tests/clients/azure/install $(VENV)
 	@$(PYTEST) --no-skips --timeout 900 tests/azure_clients
+
+test-programs: dev ## install SOPS, Nomad and other tools, test them and the clients, and write their page (root; PROGRAMS="SOPS Nomad" selects some)
+	@tests/clients/programs/install $(VENV)
+	@$(BUILD_RUST_CLIENT)
+	@PYTHONPATH=tests unshare --net sh -c 'ip link set lo up && exec $(BIN)/python -P -m support.programs $(PROGRAMS)'
 
 test-systemd: dev ## run the production tutorial, an upgrade and its rollback under a real systemd (root, cgroup v1)
 	@$(PYTEST) --no-skips --timeout 1800 tests/systemd

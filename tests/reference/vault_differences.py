@@ -5,22 +5,53 @@ from support.differential.known import FOLDER, GENERAL, KnownDifference, load_kn
 from reference.markdown import literal, page, table
 
 INTRODUCTION = """\
-These are the general differences in the API in [Vault mode](vault-mode.md), apart from added fields and
-[unsupported features](vault-api.md#supported-features). [More differences](#differences-on-other-pages) concern one
-engine or auth method.
+This is what you can still notice in [Vault mode](vault-mode.md), compared with Vault 1.21 and apart from
+[unsupported features](vault-api.md#supported-features). For a particular program, start with
+[Does my tool work?](tested-programs.md)
 
-The tests in `tests/integration/differential` send the same requests to Holdfast and to Vault 1.21, and compare the
-statuses and whole responses. They accept only the rows that name fields, and such a row fails them if it no longer
-differs. They also allow added fields that are not null, other warnings, another order in lists, and other wording after
-the phrase that clients match in an error. Random and measured values are compared by type.
+Any response can have more fields than Vault's, other warnings, and another order in a list. An error has the phrase
+that clients match, followed by Holdfast's own advice."""
 
-A field with a situation in parentheses comes from `make compare-histories`, which runs random sequences of logins,
-token creations, renewals and revocations on both products. There, `accepted` and `rejected` are Holdfast's outcome."""
+ACTIONS = {
+    "Logins and identity": {
+        "auth/*": "log in",
+        "auth/ldap/": "log in with LDAP",
+        "auth/jwt/": "log in with JWT or OIDC",
+        "auth/aws/": "use the AWS auth method",
+        "auth/azure/": "use the Azure auth method",
+        "auth/gcp/": "use the GCP auth method",
+        "identity/*": "read an entity, alias or group",
+        "identity/oidc/.well-known/": "verify an identity token",
+    },
+    "Tokens and leases": {
+        "auth/token/create": "create a token",
+        "auth/token/renew": "renew a token",
+        "auth/token/": "look up a token",
+        "sys/leases/revoke-prefix/": "revoke by prefix",
+        "sys/leases/": "manage a lease",
+    },
+    "Secrets": {
+        "*/data/": "read a KV secret",
+        "database/": "use the database engine",
+        "aws/": "use the AWS engine",
+        "gcp/": "use the GCP engine",
+    },
+    "Operations": {
+        "sys/*": "check the version",
+        "sys/generate-root/": "generate a root token",
+        "sys/rekey/": "replace the unseal keys",
+        "sys/rotate/config": "configure data key rotation",
+        "sys/storage/raft/snapshot": "inspect a snapshot",
+        "sys/loggers": "monitor a node",
+        "sys/monitor": "stream the log",
+        "sys/config/ui/": "customize the web UI",
+    },
+    "Other requests": {"*": "send a request"},
+}
+"""By section: what a user does, by the literal start of an entry's first path. The first match applies."""
 
 OTHER_PAGES = """\
 ## Differences on other pages
-The comparison does not cover these.
-
 | page | differences | reason |
 |---|---|---|
 | [Database](../secrets-engines/database.md#differences-from-vault) | Usernames have no characters that need quoting. \
@@ -63,11 +94,20 @@ usages. | Security: Vault's certificate then allows every usage. |
 def pages() -> dict[str, str]:
     """Return the page, by file name."""
     areas = sorted((path.stem for path in FOLDER.glob("*.yaml")), key=lambda area: (area != GENERAL, area))
-    rows = [_row(entry) for area in areas for entry in load_known(area)]
-    differences = table(["requests", "fields", "difference", "reason"], rows)
-    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, differences, OTHER_PAGES)}
+    rows: dict[str, list[list[str]]] = {section: [] for section in ACTIONS}
+    for area in areas:
+        for entry in load_known(area):
+            section, action = _classify(entry)
+            rows[section].append([action, *(" ".join(text.split()) for text in (entry.difference, entry.reason))])
+    sections = [f"## {title}\n{table(['when you', 'difference', 'reason'], sorted(rows[title]))}" for title in rows]
+    return {"vault-differences.md": page("Differences from Vault", INTRODUCTION, *sections, OTHER_PAGES)}
 
 
-def _row(entry: KnownDifference) -> list[str]:
-    globs = [", ".join(map(literal, globs)) for globs in (entry.requests, entry.fields)]
-    return [*globs, *(" ".join(text.split()) for text in (entry.difference, entry.reason))]
+def _classify(entry: KnownDifference) -> tuple[str, str]:
+    """Return an entry's section, and what a user does to meet it."""
+    path = entry.requests[0].split()[-1]
+    for section, actions in ACTIONS.items():
+        for prefix, action in actions.items():
+            if path.startswith(prefix):
+                return section, action
+    return "Other requests", f"use {literal(path)}"

@@ -8,7 +8,7 @@ from reference.markdown import page, table
 
 INTRODUCTION = """\
 Vault mode is a cluster setting. With it, Holdfast follows Vault 1.21 where its own defaults differ. Holdfast's security
-restrictions hold in both modes.
+restrictions hold in both modes. [Does my tool work?](tested-programs.md) lists the programs that are tested in each.
 
 | your situation | choice |
 |---|---|

@@ -44,6 +44,7 @@ PARTS = {
     "compare-releases": "make compare-releases OLDER= NEWER= AREAS=",
     "network-matrix": "make network-matrix ROWS=",
     "azure-clients": "make test-azure-clients",
+    "programs": "make test-programs PROGRAMS=",
     "pods": "make test-pods",
     "systemd": "make test-systemd",
     "races": "make races",

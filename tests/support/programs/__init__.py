@@ -1,0 +1,1 @@
+"""Tests of third-party programs against real nodes, and their recorded results."""
