@@ -45,6 +45,9 @@ NOT_COMPARED = {
     "totp/keys/*": "enabled exported generate key key_size qr_size skew url",  # Vault lacks enabled
     "transit/keys/*": "context parameter_set",
     # Vault has no such setting, or has it at another path.
+    "auth/azure/role/*": "vault_matching",
+    "auth/gcp/role/*": "vault_matching",
+    "aws/roles/*": "vault_session_names",
     "auth/kerberos/config": "alias_metadata token_bound_cidrs token_explicit_max_ttl token_max_ttl"
     " token_no_default_policy token_num_uses token_period token_policies token_ttl token_type",
     "auth/radius/config": "require_message_authenticator",
