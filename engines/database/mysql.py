@@ -8,6 +8,7 @@ from typing import Any
 
 import pymysql
 
+from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database import mysql_lockout as lockout
 from holdfast.engines.database.driver import Revocation, Target, report_open_sessions
@@ -79,9 +80,18 @@ def _drop(target: Target, users: Mapping[str, Revocation], until: Deadline) -> M
             connected = lockout.kill_sessions(cursor, users, await_logins=True)
             if not lockout.can_see_sessions(cursor):
                 report_open_sessions("PROCESS and CONNECTION_ADMIN")  # only logged: there may be no sessions
+            absent = {name for name in users if not accounts.get(name)}
+            unconfirmed = absent if absent and _is_read_only(cursor) else set()
         except pymysql.Error as error:
             raise _statement_error(error) from None
         for name, revocation in users.items():
+            if name in unconfirmed:
+                outcomes[name] = Unavailable(
+                    "the user was not found at a read-only server, which may be a lagging replica: point"
+                    " connection_url at the primary",
+                    details=EXPLAINED,
+                )
+                continue
             try:
                 _clean_up(cursor, name, revocation.statements, accounts.get(name), until)
                 outcomes[name] = report_open_sessions("CONNECTION_ADMIN") if name in connected else None
@@ -100,6 +110,11 @@ def _drop(target: Target, users: Mapping[str, Revocation], until: Deadline) -> M
             with contextlib.suppress(pymysql.Error):  # for a server that could not lock the accounts
                 lockout.kill_sessions(cursor, users)
     return outcomes
+
+
+def _is_read_only(cursor: Any) -> bool:
+    cursor.execute("SHOW GLOBAL VARIABLES WHERE Variable_name IN ('read_only', 'innodb_read_only')")
+    return any(value != "OFF" for _, value in cursor.fetchall())
 
 
 def _clean_up(cursor: Any, name: str, texts: Sequence[str], hosts: Sequence[str] | None, until: Deadline) -> None:

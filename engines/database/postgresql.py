@@ -13,7 +13,8 @@ from psycopg import errors, pq
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import postgresql_lockout as lockout
 from holdfast.engines.database.driver import Revocation, Target, report_open_sessions
-from holdfast.engines.database.postgresql_connections import ConnectionPool, parse_url
+from holdfast.engines.database.postgresql_connections import ConnectionPool, has_several_servers, parse_url
+from holdfast.engines.database.postgresql_drops import plan_drops
 from holdfast.engines.database.statements import split_statements
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Unavailable
 
@@ -31,19 +32,6 @@ _NAME_MAX = 63
 """The maximum length of a role name. PostgreSQL truncates longer names on creation, but not in string comparisons."""
 
 _QUOTED = r"""\b[eE]'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|--[^\n]*|/\*.*?\*/|(\$\w*\$).*?\1"""
-
-_DROP = """
-      IF NOT EXISTS (SELECT FROM pg_shdepend WHERE deptype = 'o' AND refclassid = 'pg_authid'::regclass
-                     AND refobjid = quote_ident(who)::regrole AND classid <> 'pg_default_acl'::regclass) THEN
-        EXECUTE format('DROP OWNED BY %I', who);
-      END IF;
-      EXECUTE format('DROP ROLE %I', who);"""
-"""Revokes a user's privileges and drops it. DROP OWNED would also drop tables, so a user that owns objects remains
-until they are reassigned.
-"""
-
-_TRY_DROP = f"BEGIN {_DROP} EXCEPTION WHEN lock_not_available THEN EXIT; WHEN OTHERS THEN NULL; END;"
-"""The SQL that tries to drop a user within a batch. Users that remain are dropped singly to reveal their errors."""
 
 _EXISTING = "SELECT rolname FROM pg_roles WHERE rolname = ANY (%s)"
 
@@ -84,7 +72,8 @@ class PostgresDriver:
             unconnected.finish()
 
     async def run(self, target: Target, texts: Sequence[str], until: Deadline) -> None:
-        async with self._pool.connection(target, until, reconnect=not texts) as connection:
+        primary = bool(texts) and has_several_servers(target)
+        async with self._pool.connection(target, until, reconnect=not texts, primary=primary) as connection:
             try:
                 await self._commit(connection, target, texts, until, wait=True)
             except _RolledBack as failure:
@@ -97,11 +86,12 @@ class PostgresDriver:
     ) -> Mapping[str, HoldfastError | None]:
         names = {name[:_NAME_MAX]: name for name in users}
         statements = {truncated: users[name].statements for truncated, name in names.items()}
-        async with self._pool.connection(target, until) as connection:
+        # A standby may not know a user yet, so its absence there proves nothing.
+        async with self._pool.connection(target, until, primary=True) as connection:
             try:
                 existing = [name for (name,) in await lockout.select(connection, _EXISTING, list(names))]
                 enabled = await lockout.disable_logins(connection, target, existing, until)
-                connected = await lockout.terminate_sessions(connection, existing)
+                connected = await lockout.terminate_sessions(connection, existing, until)
                 outcomes = await self._clean_up(connection, target, statements, existing, until)
                 enabled = await lockout.find_enabled(connection, enabled) if enabled else []
             except errors.Error as error:
@@ -126,12 +116,13 @@ class PostgresDriver:
         Users without custom revocation statements are dropped in one shared transaction, because a transaction costs
         much more than dropping a user.
         """
-        if len(batch := [name for name in existing if not statements[name]]) > 1:
+        drops = await plan_drops(connection, [name for name in existing if not statements[name]])
+        if len(batch := [drop.text for drop in drops.values() if not drop.is_blocked]) > 1:
             with contextlib.suppress(_RolledBack):
-                await self._commit(connection, target, [lockout.for_each_user(batch, _TRY_DROP)], until)
+                await self._commit(connection, target, [";\n".join(batch)], until)
             existing = [name for (name,) in await lockout.select(connection, _EXISTING, existing)]
         outcomes: dict[str, HoldfastError | None] = {
-            name: None for name, texts in statements.items() if not texts and name not in existing
+            name: None for name, texts in statements.items() if not texts and not (name in existing and name in drops)
         }
         blocked: list[HoldfastError] = []
         for name in [name for name in statements if name not in outcomes]:
@@ -140,7 +131,7 @@ class PostgresDriver:
                 continue
             try:
                 if name in existing:
-                    texts = statements[name] or [lockout.for_each_user([name], _DROP)]
+                    texts = statements[name] or [drops[name].text]
                     await self._commit(connection, target, texts, until)
                 else:
                     await self._commit_without_role(connection, target, name, statements[name], until)

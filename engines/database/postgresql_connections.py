@@ -26,6 +26,7 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.threads import run_in_thread
+from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target
@@ -94,11 +95,21 @@ class ConnectionPool:
         self._opened_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
 
     @contextlib.asynccontextmanager
-    async def connection(self, target: Target, until: Deadline, *, reconnect: bool = False) -> AsyncIterator[Any]:
-        """Provide an idle connection, or a new one with `reconnect`. Close it on any exception. Raises NothingDone."""
+    async def connection(
+        self, target: Target, until: Deadline, *, reconnect: bool = False, primary: bool = False
+    ) -> AsyncIterator[Any]:
+        """Provide an idle connection, or a new one with `reconnect`. Close it on any exception. Raises NothingDone.
+
+        primary: accept no standby.
+        """
         connection = None if reconnect else await self._take(target)
+        if primary and connection is not None:
+            try:
+                await _require_primary(connection)
+            except NothingDone:
+                connection = None
         if connection is None:
-            connection = await connect(target, until)
+            connection = await connect(target, until, primary=primary)
             self._opened_s[connection] = time.monotonic()
         try:
             yield connection
@@ -137,22 +148,48 @@ class ConnectionPool:
             self._idle.pop(target, None)
 
 
-async def connect(target: Target, until: Deadline, **overrides: str) -> Any:
+async def connect(target: Target, until: Deadline, *, primary: bool = False, **overrides: str) -> Any:
     """Open a connection, trying each server and password. overrides: libpq parameters. Raises NothingDone."""
     with tls_files(target) as files:
         overrides |= files
         parameters = parse_url(target, "")
-        servers = prefer_working(_split_servers(parameters), _address)
+        servers = prefer_working(_split_servers(parameters, primary=primary), _address)
         failures: list[NothingDone] = []
         for number, server in enumerate(servers):
             try:
                 with login_attempt(_address(server), errors.ConnectionTimeout):
                     addresses = await locate(parameters | server, until, len(servers) - number)
-                    return await _log_in(target, addresses | overrides, until, len(servers) - number)
+                    connection = await _log_in(target, addresses | overrides, until, len(servers) - number)
+                if primary:
+                    await _require_primary(connection)
+                return connection
             except NothingDone as nothing:
                 failures.append(nothing)
     # A rejection says more than an unreachable server.
     raise min(failures, key=lambda failure: isinstance(failure.error, Unavailable))
+
+
+def has_several_servers(target: Target) -> bool:
+    """Return whether the URL lists more than one server. Raises InvalidArgument."""
+    return "," in unquote(target.url) and len(_split_hosts(parse_url(target, ""))) > 1
+
+
+async def _require_primary(connection: Any) -> None:
+    """Close a connection and raise NothingDone, unless its server is a primary.
+
+    This takes a query, because a connection pooler may repeat the status that an earlier server reported.
+    """
+    is_primary = False
+    try:
+        (is_primary,) = await (await connection.execute(b"SELECT NOT pg_catalog.pg_is_in_recovery()")).fetchone()
+    except errors.Error as error:
+        raise NothingDone(connection_error(error)) from None
+    finally:
+        if not is_primary:
+            connection.pgconn.finish()
+    if not is_primary:
+        problem = "only a standby database responds: start the primary, or correct connection_url"
+        raise NothingDone(Unavailable(problem, details=EXPLAINED))
 
 
 @contextlib.contextmanager
@@ -221,9 +258,10 @@ async def _log_in(target: Target, overrides: dict[str, str], until: Deadline, se
     raise NothingDone(FailedPrecondition("the connection has no password: write it to config/<name>"))
 
 
-def _split_servers(parameters: dict[str, Any]) -> list[dict[str, str]]:
+def _split_servers(parameters: dict[str, Any], *, primary: bool) -> list[dict[str, str]]:
     """Return the address parameters of each server, or of all at once if the library has to choose among them."""
-    if parameters.get("load_balance_hosts") == "random" or parameters.get("target_session_attrs") == "prefer-standby":
+    is_balanced = parameters.get("load_balance_hosts") == "random"
+    if not primary and (is_balanced or parameters.get("target_session_attrs") == "prefer-standby"):
         return [_address_parameters(parameters)]
     return _split_hosts(parameters) or [_address_parameters(parameters)]
 

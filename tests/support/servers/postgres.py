@@ -8,6 +8,7 @@ import pwd
 import shutil
 import subprocess
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -27,7 +28,16 @@ CREATION = """CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UN
 class Postgres:
     """A PostgreSQL server on loopback. It refuses to run as root, so under root it runs as the user postgres."""
 
-    def __init__(self, folder: Path, address: str, port: int, *, tls: bool, encoding: str = "UTF8") -> None:
+    def __init__(
+        self,
+        folder: Path,
+        address: str,
+        port: int,
+        *,
+        tls: bool,
+        encoding: str = "UTF8",
+        primary: Postgres | None = None,
+    ) -> None:
         self._programs, self._folder = Path(require("initdb")).resolve().parent, folder
         self._user = pwd.getpwnam("postgres").pw_name if os.geteuid() == 0 else None
         self.port, self._address, self._tls = port, address, tls
@@ -36,6 +46,10 @@ class Postgres:
             shutil.chown(folder, self._user)
         if tls:
             self.certificates = Certificates(folder, self._user)
+        if primary is not None:
+            source = f"host={primary._address} port={primary.port} user={ADMIN} password={PASSWORD}"
+            self._run("pg_basebackup", "-R", "--no-sync", "--checkpoint=fast", "-d", source, "-D", f"{folder}/data")
+            return
         self._run(
             "initdb", "--no-sync", "--auth=scram-sha-256", f"--username={ADMIN}", f"--pwfile={folder}/password",
             "--locale=C", f"--encoding={encoding}", f"--pgdata={folder}/data",
@@ -57,7 +71,7 @@ class Postgres:
 
     def start(self) -> None:
         options = f"-p {self.port} -c listen_addresses={self._address} -c unix_socket_directories= -c fsync=off"
-        options += " -c max_prepared_transactions=2"
+        options += " -c max_prepared_transactions=2 -c wal_retrieve_retry_interval=100ms -c wal_keep_size=64MB"
         if self._tls:
             options += (
                 " -c ssl=on -c ssl_ca_file=../ca.crt -c ssl_cert_file=../server.crt -c ssl_key_file=../server.key"
@@ -66,6 +80,24 @@ class Postgres:
 
     def stop(self) -> None:
         self._run("pg_ctl", "stop", "-w", "-m", "immediate", "-D", f"{self._folder}/data")
+
+    @contextlib.contextmanager
+    def lagging_behind(self, primary: Postgres) -> Iterator[None]:
+        """Let this standby catch up, then apply none of the changes that the block makes."""
+        ((position,),) = primary.sql("SELECT pg_current_wal_flush_lsn()")
+        self._wait_for(f"pg_last_wal_replay_lsn() >= '{position}'")
+        self.sql("SELECT pg_wal_replay_pause()")
+        self._wait_for("pg_get_wal_replay_pause_state() = 'paused'")
+        try:
+            yield
+        finally:
+            self.sql("SELECT pg_wal_replay_resume()")
+
+    def _wait_for(self, condition: str) -> None:
+        deadline = time.monotonic() + 60
+        while self.sql(f"SELECT {condition}") != [(True,)]:
+            assert time.monotonic() < deadline, condition
+            time.sleep(0.05)
 
     def use_md5(self) -> None:
         """Store new passwords as MD5 hashes, for a client without SCRAM."""
@@ -116,12 +148,17 @@ class Postgres:
 
 @contextlib.contextmanager
 def postgres(
-    address: str = "127.0.0.1", port: int = 0, *, tls: bool = False, encoding: str = "UTF8"
+    address: str = "127.0.0.1",
+    port: int = 0,
+    *,
+    tls: bool = False,
+    encoding: str = "UTF8",
+    primary: Postgres | None = None,
 ) -> Iterator[Postgres]:
-    """Run a server, and remove it afterwards. port: 0 for any free port."""
+    """Run a server, and remove it afterwards. port: 0 for any free port. primary: be its standby."""
     folder = Path(tempfile.mkdtemp(prefix="holdfast-postgres-"))
     try:
-        server = Postgres(folder, address, port or free_ports(1)[0], tls=tls, encoding=encoding)
+        server = Postgres(folder, address, port or free_ports(1)[0], tls=tls, encoding=encoding, primary=primary)
         server.start()
         try:
             yield server

@@ -49,6 +49,19 @@ async def started(server: MysqlServer) -> CoreNode:
     return rig
 
 
+async def test_absence_at_a_read_only_server_confirms_no_revocation(server: MysqlServer) -> None:
+    rig = await started(server)
+    given = await rig.respond("read", "database/creds/readonly")
+    revocation = {"lease_id": given.lease_id, "sync": True}
+    server.sql(f"DROP USER '{given.data['username']}'; SET GLOBAL read_only = ON")
+    try:
+        with pytest.raises(FailedPrecondition, match="read-only server"):
+            await rig.ask("update", "sys/leases/revoke", revocation)
+    finally:
+        server.sql("SET GLOBAL read_only = OFF")
+    await rig.ask("update", "sys/leases/revoke", revocation)
+
+
 async def test_dynamic_user_lifecycle(server: MysqlServer) -> None:
     rig = await started(server)
     given = await rig.respond("read", "database/creds/readonly")

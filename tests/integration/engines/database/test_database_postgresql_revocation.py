@@ -154,16 +154,67 @@ async def test_a_member_of_the_administrator_is_dropped(server: Postgres) -> Non
     assert not server.users()
 
 
+async def test_a_users_operator_does_not_run_as_the_administrator(server: Postgres) -> None:
+    rig = await started(server)
+    _, author = await issue(rig, creation_statements=CREATION + 'GRANT CREATE ON SCHEMA public TO "{{name}}"')
+    lease_id, login = await issue(rig)
+    server.sql(
+        "CREATE FUNCTION public.never(oid, regclass) RETURNS boolean RETURN false;"
+        " CREATE OPERATOR public.= (LEFTARG = oid, RIGHTARG = regclass, FUNCTION = public.never)",
+        **author,
+    )
+    server.sql(f"{CHANGE_OWN_PASSWORD}; PREPARE TRANSACTION 'blocker'", **login)
+    await revoke(rig, lease_id)
+    assert login["user"] not in server.users()
+
+
 async def test_a_session_that_cannot_be_terminated_is_reported(server: Postgres) -> None:
     rig = await started(server)
-    server.sql("CREATE ROLE detached LOGIN CREATEROLE NOINHERIT PASSWORD 'detached'")
-    await configure(rig, username="detached", password="detached")
-    lease_id, login = await issue(
-        rig, creation_statements=CREATION.partition(";")[0], revocation_statements='DROP ROLE "{{name}}"'
-    )
+    lease_id, login = await issue(rig, revocation_statements="SELECT 1")
+    server.sql("CREATE ROLE powerless LOGIN PASSWORD 'powerless'")
+    await configure(rig, username="powerless", password="powerless")
     with closing(server.connect(**login)), pytest.raises(FailedPrecondition, match="failed to revoke"):
         await revoke(rig, lease_id)
-    assert not server.users()
+
+
+@pytest.mark.parametrize("hardening", ["ALTER ROLE manager NOINHERIT", "REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC"])
+async def test_a_hardened_server_drops_users_with_every_kind_of_grant(server: Postgres, hardening: str) -> None:
+    rig = await started(server)
+    server.sql(
+        """CREATE SCHEMA "a;b" AUTHORIZATION manager; SET ROLE manager; CREATE SEQUENCE "a;b".counter;
+        CREATE TYPE "a;b".color AS ENUM ('red'); CREATE FUNCTION "a;b".one(int) RETURNS int RETURN 1"""
+    )
+    objects = ('SCHEMA "a;b"', '"a;b".counter', 'TYPE "a;b".color', 'FUNCTION "a;b".one')
+    grants = [f"GRANT ALL ON {target}" for target in objects]
+    grants += ["GRANT UPDATE (name) ON things", "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES", "GRANT readers"]
+    creation = CREATION + "".join(grant + ' TO "{{name}}";' for grant in grants)
+    try:
+        server.sql(hardening)
+        await issue(rig, creation_statements=creation)
+        _, login = await issue(rig, creation_statements=creation)
+        with closing(server.connect(**login)) as session:
+            session.execute(CHANGE_OWN_PASSWORD.encode())
+            await rig.ask("update", "sys/leases/revoke-prefix/database/creds", {"sync": True})
+            with pytest.raises(psycopg.OperationalError):
+                session.execute("SELECT 1")
+        assert not server.users()
+    finally:
+        server.sql('ALTER ROLE manager INHERIT; GRANT USAGE ON LANGUAGE plpgsql TO PUBLIC; DROP SCHEMA "a;b" CASCADE')
+
+
+async def test_only_a_primary_confirms_a_revocation(server: Postgres) -> None:
+    rig = await started(server)
+    with postgres(primary=server) as standby, standby.lagging_behind(server):
+        both = server.url.replace("@", f"@127.0.0.1:{standby.port},")
+        await configure(rig, connection_url=both)
+        lease_id, login = await issue(rig)
+        await configure(rig, connection_url=standby.url)
+        with pytest.raises(FailedPrecondition, match="failed to revoke"):
+            await revoke(rig, lease_id)
+        assert server.users() == {login["user"]}
+        await configure(rig, connection_url=both)
+        await revoke(rig, lease_id)
+        assert not server.users()
 
 
 async def test_every_statement_runs_although_no_role_has_the_name(server: Postgres) -> None:
