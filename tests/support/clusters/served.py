@@ -39,7 +39,8 @@ class ServedCluster(CoreNode):
         self.snapshots = SavedSnapshots()
         super().__init__(
             consensus,
-            engines=engines,
+            engines=[engine for engine in engines if getattr(engine, "kind", "") != "auth"],
+            methods=[engine for engine in engines if getattr(engine, "kind", "") == "auth"],
             system=kv_mounts(self.snapshots, self.filters.check_transfer),
             check_side_effects=self.replication.fence.check_side_effects,
         )

@@ -37,6 +37,8 @@ class Cloud:
 
     def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
         self.asked.append(asked.path)
+        if asked.path == "/example.com/.well-known/openid-configuration":
+            return 200, json.dumps({"issuer": f"https://sts.windows.net/{TENANT}/"}).encode()
         if asked.path == "/token":
             return 200, json.dumps({"access_token": f"for {asked.body.decode()[:10]}"}).encode()
         if "/keys" not in asked.path and "/certs" not in asked.path and "/jwk/" not in asked.path:
@@ -159,6 +161,61 @@ async def test_azure_vm_location_is_looked_up(cloud: Cloud) -> None:
     cloud.machines[place] = {"location": "eastus"}
     assert "bound_locations" in await refused(node, "azure", identity(node))
     await check_renewal(node, "azure", found, bound_locations="eastus")
+
+
+async def opt_in(node: CoreNode) -> None:
+    await node.ask("update", "auth/azure/role/web", {"vault_matching": True})
+
+
+async def test_azure_flexible_scale_set_is_looked_up_after_the_opt_in(cloud: Cloud) -> None:
+    node = await azure(cloud, bound_scale_sets="fleet")
+    config = {
+        "client_id": "c",
+        "client_secret": "s",
+        "token_url": f"{cloud.url}/token",
+        "resource_manager_url": cloud.url,
+    }
+    await node.ask("update", "auth/azure/config", config)
+    machines = "/subscriptions/sub-1/resourceGroups/shop/providers/microsoft.compute/virtualmachines"
+    cloud.machines[f"{machines}/vm-1"] = {"properties": {"virtualMachineScaleSet": {"id": "/sets/Fleet"}}}
+    cloud.machines[f"{machines}/fleet_0a1b2c3d"] = {"properties": {}}
+    assert "bound_scale_sets" in await refused(node, "azure", identity(node))
+    await opt_in(node)
+    found = await login(node, "azure", identity(node), vmss_name="Fleet")
+    assert found["metadata"]["vmss_name"] == "Fleet"
+    assert "bound_scale_sets" in await refused(node, "azure", identity(node, "Compute/virtualMachines/fleet_0a1b2c3d"))
+    await check_renewal(node, "azure", found, vault_matching=False)
+
+
+async def test_azure_tenant_domain_is_resolved_after_the_opt_in(cloud: Cloud) -> None:
+    node = await azure(cloud, bound_service_principal_ids="o-1")
+    config = {"tenant_id": "example.com", "jwks_url": f"{cloud.url}/common/discovery/keys"}
+    await node.ask("update", "auth/azure/config", config)
+    assert "another tenant" in await refused(node, "azure", identity(node))
+    await opt_in(node)
+    await login(node, "azure", identity(node))
+    assert "another tenant" in await refused(node, "azure", identity(node, tid="t-2", iss="https://sts.test/t-2/"))
+
+
+async def test_azure_group_wildcard_needs_the_opt_in_and_no_second_wildcard(cloud: Cloud) -> None:
+    node = await azure(cloud, bound_service_principal_ids="o-1", bound_group_ids="*")
+    assert "bound_group_ids" in await refused(node, "azure", identity(node))
+    await opt_in(node)
+    await check_renewal(node, "azure", await login(node, "azure", identity(node)), bound_service_principal_ids="*")
+    with pytest.raises(InvalidArgument, match="every identity"):
+        await azure(cloud, vault_matching=True)
+
+
+async def test_azure_metadata_has_confirmed_parameters_after_the_opt_in(cloud: Cloud) -> None:
+    node = await azure(cloud, bound_resource_groups="shop")
+    sent = {"resource_group_name": "Shop", "vm_name": "VM-1"}
+    assert not sent.items() & (await login(node, "azure", identity(node), **sent))["metadata"].items()
+    await opt_in(node)
+    found = await login(node, "azure", identity(node), **sent)
+    assert sent.items() <= found["metadata"].items()
+    untrue = await login(node, "azure", identity(node), **dict.fromkeys(sent, "other"))
+    assert "other" not in untrue["metadata"].values()
+    await check_renewal(node, "azure", found, bound_resource_groups="other")
 
 
 async def gcp(cloud: Cloud, **role: Any) -> CoreNode:

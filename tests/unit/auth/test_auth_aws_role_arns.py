@@ -1,0 +1,31 @@
+"""AWS logins with a wildcard ask IAM for a role's path only once."""
+
+import time
+
+import pytest
+from support.aws_cloud import aws_cloud
+from support.core_node import CoreNode
+
+from holdfast.auth.aws import AwsMethod
+from holdfast.proto.errors import Unauthenticated
+
+
+async def test_path_is_cached_until_the_role_is_recreated() -> None:
+    node = await CoreNode(methods=[AwsMethod()]).bootstrap()
+    node.time = time.time()  # botocore signs with the real time
+    with aws_cloud() as aws:
+
+        async def log_in() -> None:
+            await node.auth("auth/aws/login", {"role": "web", **aws.login_request(aws.session_key("web"))}, token="")
+
+        arn = aws.add_role("web", "/shop/").arn
+        await node.ask("update", "sys/auth/aws", {"type": "aws"})
+        await node.ask("update", "auth/aws/config/client", aws.config())
+        await node.ask("update", "auth/aws/role/web", {"bound_iam_principal_arn": f"{arn}*"})
+        await log_in()
+        aws.failing["GetRole"] = "Throttling"
+        await log_in()
+        aws.failing.clear()
+        aws.add_role("web", "/other/")
+        with pytest.raises(Unauthenticated):
+            await log_in()

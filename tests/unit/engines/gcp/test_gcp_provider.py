@@ -1,0 +1,124 @@
+"""Bindings in each style of Google's APIs, keys that Google creates, and Google's reasons for errors."""
+
+import copy
+import json
+from base64 import b64decode
+from collections.abc import Iterator
+
+import pytest
+from support.core_node import CoreNode
+from support.feature_levels import set_level
+from support.google_cloud import GoogleCloud, google_cloud
+from support.node.attention import attention_items
+from support.node.engines import mounted_node
+from support.samples.gcp import BINDINGS, ENGINE
+
+from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.gcp.keys import fingerprint
+from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.storage.feature_level import FeatureLevel
+
+APP = "app@shop.iam.gserviceaccount.com"
+STATIC = {"service_account_email": APP, "secret_type": "service_account_key"}
+DATASET = "projects/shop/datasets/d"
+
+
+@pytest.fixture
+def cloud() -> Iterator[GoogleCloud]:
+    with google_cloud() as cloud:
+        cloud.add_account(APP)
+        yield cloud
+
+
+@pytest.fixture
+async def node(cloud: GoogleCloud) -> CoreNode:
+    node = await mounted_node(GcpEngine(), {"config": cloud.config(), "static-account/app": STATIC})
+    cloud.clock = lambda: node.time
+    return node
+
+
+async def bind(node: CoreNode, role: str, *resources: str) -> None:
+    text = "\n".join(f'resource "{resource}" {{ roles = ["{role}"] }}' for resource in resources)
+    await node.ask("update", "gcp/static-account/app", {"bindings": text})
+
+
+async def run_removals(node: CoreNode) -> None:
+    for _ in range(4):
+        node.jobs.advance(3600)
+        await node.jobs.expire_leases()
+        await node.jobs.run_periodic()
+
+
+async def test_roles_are_granted_and_revoked_in_each_style_of_api(node: CoreNode, cloud: GoogleCloud) -> None:
+    resources = (
+        "//run.googleapis.com/projects/shop/locations/eu/services/s",
+        "//artifactregistry.googleapis.com/projects/shop/locations/eu/repositories/r",
+        "https://www.googleapis.com/compute/v1/projects/shop/zones/z/instances/i",
+        f"{DATASET}/tables/t",
+        "buckets/b/objects/o",
+    )
+    await bind(node, "roles/viewer", *resources)
+    assert len(cloud.grants()) == len(resources)
+    await node.ask("delete", "gcp/static-account/app")
+    await run_removals(node)
+    assert cloud.grants() == set()
+
+
+async def test_dataset_keeps_its_other_entries(node: CoreNode, cloud: GoogleCloud) -> None:
+    others = [
+        {"role": "OWNER", "specialGroup": "projectOwners"},
+        {"role": "READER", "userByEmail": "ada@example.com"},
+        {"role": "READER", "userByEmail": APP, "condition": {"expression": "false"}},
+        {"view": {"projectId": "shop", "datasetId": "e", "tableId": "v"}},
+    ]
+    cloud.policies[DATASET] = {"etag": "0", "access": copy.deepcopy(others)}
+    cloud.conflicts = 1
+    await bind(node, "roles/bigquery.dataViewer", DATASET)
+    assert cloud.policies[DATASET]["access"] == [*others, {"role": "READER", "userByEmail": APP}]
+    await node.ask("delete", "gcp/static-account/app")
+    await run_removals(node)
+    assert cloud.policies[DATASET]["access"] == others
+
+
+async def test_further_resources_and_created_keys_need_the_feature_level(node: CoreNode, cloud: GoogleCloud) -> None:
+    await set_level(node, FeatureLevel.V0_6)
+    cloud.allows_upload = False
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await bind(node, "roles/viewer", DATASET)
+    with pytest.raises(FailedPrecondition, match=r"upload is not allowed.*feature level"):
+        await node.ask("read", "gcp/static-account/app/key")
+
+
+async def test_google_creates_every_kind_of_key_where_uploads_are_forbidden(node: CoreNode, cloud: GoogleCloud) -> None:
+    cloud.allows_upload = False
+    secret = await node.ask("update", "gcp/static-account/app/key", {"ttl": 60})
+    key = json.loads(b64decode(secret["private_key_data"]))
+    assert fingerprint(cloud.accounts[APP][key["private_key_id"]]) == fingerprint(key["private_key"])
+    await node.ask("update", "gcp/config/rotate-root")
+    await run_removals(node)
+    assert cloud.accounts[APP] == {}
+    assert "first" not in cloud.accounts[ENGINE]
+    await node.ask("update", "gcp/roleset/ci", {"project": "shop", "bindings": BINDINGS})
+    assert cloud.who((await node.ask("read", "gcp/roleset/ci/token"))["token"])
+
+
+async def test_created_key_is_reported_if_its_response_was_lost(node: CoreNode, cloud: GoogleCloud) -> None:
+    cloud.allows_upload = False
+    await node.ask("read", "gcp/static-account/app/key")
+    cloud.lost_responses["iam.projects.serviceAccounts.keys.create"] = 1
+    with pytest.raises(Unavailable):
+        await node.ask("read", "gcp/static-account/app/key")
+    await run_removals(node)
+    leased, lost = cloud.accounts[APP]
+    report = str(await attention_items(node))
+    assert lost in report
+    assert leased not in report
+    del cloud.accounts[APP][lost]
+    await run_removals(node)
+    assert await attention_items(node) == []
+
+
+async def test_rejected_root_key_has_googles_reason(node: CoreNode, cloud: GoogleCloud) -> None:
+    cloud.accounts[ENGINE].clear()
+    with pytest.raises(FailedPrecondition, match="invalid_grant: Invalid JWT Signature"):
+        await node.ask("read", "gcp/static-account/app/key")
