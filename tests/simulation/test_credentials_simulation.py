@@ -1,7 +1,7 @@
 """Exactly the credentials that Holdfast reports as valid can log in: a fixed sample of `make simulate-credentials`."""
 
 import pytest
-from support.credentials_sim import faults, restores, steps, upgrades
+from support.credentials_sim import checks, faults, restores, steps, upgrades
 from support.credentials_sim.releases import released
 from support.credentials_sim.run import run_scenario, run_seed
 from support.credentials_sim.world import World
@@ -39,12 +39,14 @@ def test_revocations_survive_a_deleted_connection_a_long_outage_and_a_failover()
 @pytest.mark.parametrize("seed", [2, pytest.param(12, marks=pytest.mark.exhaustive, id="from the last release")])
 def test_restore_is_repaired_in_every_server(seed: int) -> None:
     async def scenario(world: World) -> None:
+        await checks.wait_for_none(world, checks.find_wrong_passwords)
         snapshot = await restores.save_snapshot(world)
         for mount in world.mounts:
             await world.primary.request("update", mount.route(mount.server.rotate_root_path))
             await world.primary.request("update", mount.route("rotate-role/app"))
             assert await world.issue(mount, world.primary)
         assert await world.issue(world.mounts[-1], world.primary, route="library/app/check-out")
+        await checks.wait_for_none(world, checks.find_wrong_passwords)
         await restores.restore_snapshots(world, snapshot, snapshot)
         if world.uses_last_release:
             await upgrades.switch_all(world, released)
@@ -54,3 +56,4 @@ def test_restore_is_repaired_in_every_server(seed: int) -> None:
     assert not result.violation, result.report()
     assert result.counts["later credentials reported"] == 4
     assert result.counts["findings: adopt"] == 6
+    assert result.counts["retired passwords compared"] >= 3

@@ -51,6 +51,12 @@ async def find_disagreements(world: World) -> AsyncIterator[str]:
                 raise Violation(f"early end: {credential} cannot log in")
             yield f"agreement: the server disagrees that {credential} is {state}"
         world.counts[f"{state} leases compared"] += 1
+    async for violation in find_wrong_passwords(world):
+        yield violation
+
+
+async def find_wrong_passwords(world: World) -> AsyncIterator[str]:
+    """Of all static passwords that clients have received, exactly the served one must log in."""
     for mount in world.enabled_mounts:
         if mount.admin and not await _static_role_agrees(world, mount):
             yield f"rotation: {mount.static_user} does not log in with exactly its reported password"
@@ -76,7 +82,13 @@ async def read_static_password(world: World, mount: Mount) -> str:
 async def _static_role_agrees(world: World, mount: Mount) -> bool:
     current = await read_static_password(world, mount)
     accepted = [password for password in mount.static_passwords if mount.server.logs_in(mount.static_user, password)]
-    return accepted == [current]
+    if mount.retired_passwords.intersection(accepted) and not world.uses_last_release:  # which sets restored ones
+        raise Violation(f"revived: a retired password of {mount.static_user} logs in again")
+    world.counts["retired passwords compared"] += len(mount.retired_passwords)
+    if accepted != [current]:
+        return False
+    mount.retired_passwords.update(set(mount.static_passwords) - {current})
+    return True
 
 
 async def find_leftovers(world: World) -> AsyncIterator[str]:

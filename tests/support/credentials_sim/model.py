@@ -40,6 +40,8 @@ class Mount:
     has_role: bool = False
     static_passwords: list[str] = field(default_factory=list)
     """The static role's passwords that clients have seen, the newest last."""
+    retired_passwords: set[str] = field(default_factory=set)
+    """Those that were seen to be replaced in the server. No restore may set one again."""
     was_forced: bool = False
 
     @property
