@@ -149,7 +149,7 @@ def build_router(
             *lockout_mounts(),
             *network_mounts(guards.network, intake.node_id, find_rule_problem),
             *namespace_mounts(unmounter),
-            *lease_mounts(engines, guards.check_side_effects, guards.other_clusters),
+            *lease_mounts(engines, plugins.methods, guards.check_side_effects, guards.other_clusters),
             *AuditSearchEngine(search).mounts(),
             *AccessAnalysisEngine(analysis).mounts(),
             *validation_mounts(policies),

@@ -129,6 +129,7 @@ class Upkeep:
             consensus,
             barrier=barrier,
             engines=engines,
+            methods=methods,
             runtime=runtime,
             observer=metrics,
             rate_per_s=revocations_per_s,

@@ -126,3 +126,6 @@ rotates_before_expiry = _from(FeatureLevel.V0_6)
 
 remembers_token_expiry = _from(FeatureLevel.V0_7)
 """Members read `until` of a current signing key as the expiry of its tokens, and not of the key."""
+
+reads_obligations = _from(FeatureLevel.V0_7)
+"""Members find pending removals in the core's format, and keep a removed mount's storage until they are done."""

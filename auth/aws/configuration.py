@@ -214,7 +214,7 @@ def _delete_key(config: Client, key_id: str, now: datetime, until: Deadline) -> 
 
 
 ROTATION = KeyRotation(
-    "config/client", Client, lambda config: config.access_key, _create_key, _delete_key, "access_key"
+    "config/client", Client, lambda config: config.access_key, _create_key, _delete_key, "access_key", method="aws"
 )
 CLIENT = Settings(
     Client,

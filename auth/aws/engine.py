@@ -136,8 +136,8 @@ class AwsMethod:
 
     kind = "auth"
 
-    attention = (ROTATION.attention(),)
-    pending_deletions = ROTATION.pending_deletions()
+    attention = ROTATION.removals.attention()
+    removals = ROTATION.removals
     external_state = ROTATION.external_state("access_key", "secret_key")
     merge_rules = (_TAG_KEYS.to_rule(),)
     period_s = 60.0
@@ -244,7 +244,8 @@ class AwsMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced, and tidy one page of the identity access list."""
-        await ROTATION.delete_retired(context, view)
+        if await ROTATION.delete_retired(context, view):
+            return True
         if not context.may_purge:
             return False
         now = context.now.timestamp()

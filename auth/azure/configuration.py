@@ -250,9 +250,9 @@ def _inspect_secret(context: AttentionContext, _name: str, config: Config) -> li
     return context.check_expiry(Subject.singleton(Kind.ROOT_CREDENTIAL, "config"), config.client_secret_expires)
 
 
-ROTATION = KeyRotation("config", Config, _secret_id, _create_secret, _delete_secret)
+ROTATION = KeyRotation("config", Config, _secret_id, _create_secret, _delete_secret, method="azure")
 CHECKS = (
-    ROTATION.attention(),
+    *ROTATION.removals.attention(),
     check_records("config", Config, _inspect_secret),
     check_trusted("config", Config, lambda config: config.jwks_ca_pem),
 )

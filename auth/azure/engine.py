@@ -40,7 +40,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
-from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
@@ -133,12 +133,12 @@ class AzureMethod:
     kind = "auth"
 
     attention = CHECKS
-    pending_deletions = ROTATION.pending_deletions()
+    removals = ROTATION.removals
     external_state = ROTATION.external_state(
         "client_secret", "client_secret_key_id", "client_secret_expires", account=lambda config: config.client_id
     )
     period_s = 60.0
-    work_folders = (RETIRED_KEY,)
+    work_folders = WORK_FOLDERS
 
     type = "azure"
     presentation = EnginePresentation(response_fields=(*unmasked("identity_token_audience"), *ROTATION_FIELDS))
@@ -163,8 +163,7 @@ class AzureMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced."""
-        await ROTATION.delete_retired(context, view)
-        return False
+        return await ROTATION.delete_retired(context, view)
 
     async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
         """Re-evaluate a login for token renewal: check its recorded claims against the current role."""

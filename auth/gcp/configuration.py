@@ -208,4 +208,5 @@ ROTATION = KeyRotation(
     _create_key,
     _delete_key,
     "private_key_id",
+    method="gcp",
 )

@@ -50,7 +50,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import Stored
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
-from holdfast.core.plugin.helpers.credentials.key_rotation import RETIRED_KEY
+from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.helpers.imported import IMPORTED
 from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -165,13 +165,13 @@ class GcpMethod:
 
     kind = "auth"
 
-    attention = (ROTATION.attention(),)
-    pending_deletions = ROTATION.pending_deletions()
+    attention = ROTATION.removals.attention()
+    removals = ROTATION.removals
     external_state = ROTATION.external_state(
         "credentials", account=lambda config: config.credentials.client_email if config.credentials else ""
     )
     period_s = 60.0
-    work_folders = (RETIRED_KEY,)
+    work_folders = WORK_FOLDERS
 
     type = "gcp"
     presentation = EnginePresentation(response_fields=(*unmasked("role_id identity_token_audience"), *ROTATION_FIELDS))
@@ -194,8 +194,7 @@ class GcpMethod:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Delete the key that a root rotation has replaced."""
-        await ROTATION.delete_retired(context, view)
-        return False
+        return await ROTATION.delete_retired(context, view)
 
     @property
     def inventory(self) -> Inventory:

@@ -61,6 +61,8 @@ SUDO_PATHS: dict[str, str] = {
     "sys/leases": "read",
     "sys/leases/after-rollback": "read write",
     "sys/leases/lookup/*": "list",
+    "sys/leases/obligations": "read",
+    "sys/leases/obligations/*": "delete",
     "sys/leases/revoke-force/*": "write",
     "sys/leases/revoke-prefix/*": "write",
     "sys/leases/tidy": "write",

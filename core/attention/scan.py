@@ -9,6 +9,7 @@ from functools import partial
 
 from holdfast.core.attention import skipped_work
 from holdfast.core.leases import store
+from holdfast.core.leases.obligations import find_kept
 from holdfast.core.mounts import table
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import Engine, Operation, StorageView
@@ -138,6 +139,10 @@ async def _inspect_lease(
 ) -> AsyncIterator[Item]:
     lease_id = await store.read_index(view, index + name)
     lease = None if lease_id is None else await store.load(view, lease_id)
+    if lease is not None and (kept := find_kept(lease)) is not None:
+        detail = f"the credentials of the disabled mount are kept to remove {kept.obligation.description}"
+        yield Item(await lease_subject(txn, lease), Reason.NOT_REVOKED, last_error=lease.problem, detail=detail)
+        return
     if lease is None or not (lease.tries or lease.due <= context.now - GRACE):
         return
     subject = await lease_subject(txn, lease)

@@ -13,6 +13,7 @@ import structlog
 
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.throttle import throttle
+from holdfast.core.leases import obligations
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.retention import RetentionScan
 from holdfast.core.leases.revocation_jobs import end_mount
@@ -114,7 +115,8 @@ class GarbageCollector:
             below, clean = f"{LOCAL_NAMESPACES}/{uuid}", False
             if any(namespace.uuid == uuid for namespace in (await stored_namespaces(txn)).by_path.values()):
                 return False  # created during this scan
-            if not await self._has_leases(txn, await _names(txn, f"{below}/{LOCAL_MOUNTS}")):
+            has_leases = await self._has_leases(txn, await _names(txn, f"{below}/{LOCAL_MOUNTS}"))
+            if not await _keep_obligations_below(txn, below) and not has_leases:
                 await remove_below(txn, below, PIECE)
                 return True
         async for scope in paced(tables.scopes):
@@ -130,7 +132,8 @@ class GarbageCollector:
                     mount.uuid == uuid for mount in MountTable.decode(record).mounts.values()
                 ):
                     return False  # enabled during this scan
-                if not await self._has_leases(txn, [uuid]):
+                has_leases = await self._has_leases(txn, [uuid])
+                if not await obligations.keep_all(txn, f"{below}/{uuid}") and not has_leases:
                     await _remove_mount_records(txn, scope, f"{below}/{uuid}")
                     return True
         self._clean = tables if clean else None
@@ -191,7 +194,8 @@ class GarbageCollector:
             return False
         for prefix in table.dropping:
             uuids = await _mounts_below(txn, prefix)
-            if await self._has_leases(txn, uuids) or self._secondaries_need(txn, TABLE_PATH, prefix, uuids):
+            has_leases = await self._has_leases(txn, uuids) or self._secondaries_need(txn, TABLE_PATH, prefix, uuids)
+            if await _keep_obligations_below(txn, prefix) or has_leases:
                 continue
             if not await remove_below(txn, prefix, PIECE):
                 others = [other for other in table.dropping if other != prefix]
@@ -208,7 +212,8 @@ class GarbageCollector:
             return False
         for prefix in table.dropping:
             uuids = [prefix.rpartition("/")[2]]
-            if await self._has_leases(txn, uuids) or self._secondaries_need(txn, table_path, prefix, uuids):
+            has_leases = await self._has_leases(txn, uuids) or self._secondaries_need(txn, table_path, prefix, uuids)
+            if await obligations.keep_all(txn, prefix) or has_leases:  # second, because a revocation can add one
                 continue
             if not await _remove_mount_records(txn, scope, prefix):
                 others = [other for other in table.dropping if other != prefix]
@@ -236,6 +241,13 @@ class GarbageCollector:
             elif uuid not in self._revoking and await end_mount(txn, uuid):
                 self._revoking.add(uuid)
         return left
+
+
+async def _keep_obligations_below(txn: Transaction, prefix: str) -> bool:
+    """Queue the obligations of a deleted namespace's mounts, and return whether there are any."""
+    folder = f"{prefix}/{LOCAL_MOUNTS}"
+    kept = [await obligations.keep_all(txn, f"{folder}/{uuid}") async for uuid in paced(await _names(txn, folder))]
+    return any(kept)
 
 
 async def _names(txn: Transaction, path: str) -> list[str]:

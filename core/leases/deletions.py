@@ -1,27 +1,34 @@
-"""Finishes the deletions that plugins have queued in mounts that are being removed."""
+"""Attempts the obligations of mounts within the request that removes them, and settles the remaining ones."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from holdfast.core.leases.obligations import hand_over
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import Mount
+from holdfast.core.mounts.table import Kind, Mount, MountTable
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
+from holdfast.core.plugin import HandlerContext, StorageView, left_in_place
+from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.pending_deletions import DeletionContext, KeyPropagating, PendingDeletions
+from holdfast.core.plugin.obligations import Obligation
 from holdfast.core.plugin.periodic import PERIODIC_CALL_S
-from holdfast.core.plugin.side_effects import NothingDone
+from holdfast.core.plugin.removals import KeyPropagating, Removal, Removals
 from holdfast.core.shares.queue import Tenant
 from holdfast.proto.errors import Fatal, HoldfastError, Sealed
+from holdfast.storage import compatibility
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
 
 _NAMED_MAX = 5
 """How many deletions an error names."""
+
+_UNREADABLE = "the object of an unreadable record"
 
 _PAUSE_S = 1.0
 """The delay between attempts with a key that is propagating."""
@@ -29,12 +36,21 @@ _PAUSE_S = 1.0
 
 @dataclass(frozen=True, kw_only=True)
 class DeletionQueue:
-    """A mount whose plugin queues deletions."""
+    """A mount whose plugin may have obligations."""
 
     scope: Scope
     path: str
     mount: Mount
-    hook: PendingDeletions
+    hook: Removals
+
+    @property
+    def full_path(self) -> str:
+        """The mount's path from the root namespace."""
+        return self.scope.path + self.path
+
+    def view(self, txn: Transaction) -> StorageView:
+        """Return the mount's storage."""
+        return txn.view(self.mount.records(self.scope))
 
 
 @dataclass(frozen=True)
@@ -43,7 +59,13 @@ class Deletion:
 
     queue: DeletionQueue
     name: str
-    description: str
+    obligation: Obligation | None
+    """None if its record is unreadable."""
+
+    @property
+    def description(self) -> str:
+        """Names the object."""
+        return _UNREADABLE if self.obligation is None else self.obligation.description
 
     def __str__(self) -> str:
         return f"{self.description} in {self.queue.path}"
@@ -55,7 +77,33 @@ class Attempts:
 
     problems: dict[str, str]
     """The last failure of each deletion, by `str(deletion)`."""
-    warnings: list[str]
+    warnings: set[str]
+
+
+def find_queues(plugins: Mapping[Kind, Mapping[str, Hooks]], scope: Scope, table: MountTable) -> list[DeletionQueue]:
+    """Return the mounts of a table that may have obligations."""
+    return [
+        DeletionQueue(scope=scope, path=path, mount=mount, hook=hook)
+        for path, mount in table.mounts.items()
+        if (hook := plugins[mount.kind].get(mount.type, NO_HOOKS).removals) is not None
+    ]
+
+
+async def describe_in_use(queue: DeletionQueue, txn: Transaction) -> list[str]:
+    """Describe the external objects of a mount's records."""
+    descriptions = []
+    try:
+        async for description in queue.hook.describe_in_use(queue.view(txn)):
+            descriptions.append(description)  # noqa: PERF401  (an error must not discard the earlier ones)
+    except BadRecord:
+        descriptions.append(f"{_UNREADABLE}, and possibly others")
+    return descriptions
+
+
+async def note_in_use(queues: Sequence[DeletionQueue], txn: Transaction) -> None:
+    """List the objects that the removal of these mounts deliberately leaves in place."""
+    async for queue in paced(queues):
+        left_in_place.note(txn, queue.full_path, await txn.unchecked(describe_in_use(queue, txn)))
 
 
 async def find_deletions(queues: Sequence[DeletionQueue], txn: Transaction) -> list[Deletion]:
@@ -63,18 +111,23 @@ async def find_deletions(queues: Sequence[DeletionQueue], txn: Transaction) -> l
     deletions: list[Deletion] = []
     async for queue in paced(queues):
         with txn.listings(checked=True):
-            found = await queue.hook.find(txn.view(queue.mount.records(queue.scope)))
-        deletions += (Deletion(queue, name, description) for name, description in found.items())
+            names = await queue.hook.store.names(queue.view(txn))
+        async for name in paced(names):
+            try:
+                if (obligation := await queue.hook.store.load(queue.view(txn), name)) is not None:
+                    deletions.append(Deletion(queue, name, obligation))
+            except BadRecord:
+                deletions.append(Deletion(queue, name, None))
     return deletions
 
 
 async def finish_deletions(
-    queues: Sequence[DeletionQueue], context: DeletionContext, deadline: float, commit: Commit
+    queues: Sequence[DeletionQueue], ctx: HandlerContext, deadline: float, commit: Commit
 ) -> Attempts:
     """Attempt each deletion until the deadline, on the event loop's clock."""
-    attempts = Attempts(problems={}, warnings=[])
+    attempts = Attempts(problems={}, warnings=set())
     deletions = await commit(partial(find_deletions, queues))
-    while deletions := await _attempt_each(deletions, context, deadline, commit, attempts):
+    while deletions := await _attempt_each(deletions, ctx, deadline, commit, attempts):
         if asyncio.get_running_loop().time() + 2 * _PAUSE_S >= deadline:
             break
         await asyncio.sleep(_PAUSE_S)
@@ -82,23 +135,57 @@ async def finish_deletions(
 
 
 async def _attempt_each(
-    deletions: Sequence[Deletion], context: DeletionContext, deadline: float, commit: Commit, attempts: Attempts
+    deletions: Sequence[Deletion], ctx: HandlerContext, deadline: float, commit: Commit, attempts: Attempts
 ) -> list[Deletion]:
     """Add the results to `attempts`, and return the deletions that wait for a new key."""
     waiting = []
     for deletion in deletions:
         try:
-            if warning := await commit(partial(_finish, deletion, context, deadline)):
-                attempts.warnings.append(warning)
-        except (_Unfinished, KeyPropagating) as error:
-            attempts.problems[str(deletion)] = str(error)
-            if isinstance(error, KeyPropagating):
-                waiting.append(deletion)
+            error = await commit(partial(_finish, deletion, ctx, deadline, attempts))
+        except _Unfinished as failure:
+            attempts.problems[str(deletion)] = str(failure)
+            continue
+        if error is not None:
+            attempts.problems[str(deletion)] = error.message
+        if isinstance(error, KeyPropagating):
+            waiting.append(deletion)
     return waiting
 
 
-def unfinished_error(deletions: Sequence[Deletion], problems: dict[str, str]) -> FollowUpFailed:
-    """Return the error of a removal that these deletions prevent."""
+async def keep_deletions(deletions: Sequence[Deletion], problems: dict[str, str], txn: Transaction) -> list[str]:
+    """Leave deletions to the revocation queue, and return warnings. Raises FollowUpFailed if that is impossible."""
+    if deletions and not compatibility.reads_obligations(await txn.feature_level()):
+        raise _unfinished_error(deletions, problems)
+    warnings = []
+    async for deletion in paced(deletions):
+        queue = deletion.queue
+        if deletion.obligation is None:
+            raise _unfinished_error([deletion], problems)
+        if not deletion.obligation.plugin:  # not migrated yet
+            await queue.hook.store.save(queue.view(txn), deletion.name, deletion.obligation)
+        await hand_over(txn, queue.mount.records(queue.scope), queue.full_path, deletion.name)
+        warnings.append(
+            f"not deleted yet: {deletion} ({problems.get(str(deletion), 'queued during this request')}). The mount's"
+            " credentials are kept until it is: see sys/leases/obligations"
+        )
+    return warnings
+
+
+async def abandon(deletions: Sequence[Deletion], txn: Transaction) -> list[str]:
+    """List the objects of deletions as left in place, and return warnings."""
+    async for deletion in paced(deletions):
+        with suppress(BadRecord):
+            await deletion.queue.hook.store.cancel(deletion.queue.view(txn), deletion.name)
+        left_in_place.note(txn, deletion.queue.full_path, [deletion.description])
+    return warn_of_remaining(deletions)
+
+
+def warn_of_remaining(deletions: Sequence[Deletion]) -> list[str]:
+    """Return a warning for each deletion that is not performed."""
+    return [f"not deleted in the external system: {deletion}" for deletion in deletions]
+
+
+def _unfinished_error(deletions: Sequence[Deletion], problems: dict[str, str]) -> FollowUpFailed:
     names = [str(deletion) for deletion in deletions[:_NAMED_MAX]]
     causes = "; ".join(f"{name} ({problems.get(name, 'queued during this request')})" for name in names)
     return FollowUpFailed(
@@ -112,22 +199,33 @@ class _Unfinished(Exception):
     """A deletion has failed. The message says why."""
 
 
-async def _finish(deletion: Deletion, context: DeletionContext, deadline: float, txn: Transaction) -> str | None:
+async def _finish(
+    deletion: Deletion, ctx: HandlerContext, deadline: float, attempts: Attempts, txn: Transaction
+) -> HoldfastError | None:
     queue = deletion.queue
     timeout_s = min(PERIODIC_CALL_S, deadline - asyncio.get_running_loop().time())
     if timeout_s <= 0:
         raise _Unfinished("this request had no time left for it")
     try:
+        obligation = await queue.hook.store.load(queue.view(txn), deletion.name)
+        if obligation is None:
+            return None
+        removal = Removal(
+            name=deletion.name,
+            obligation=obligation,
+            now=ctx.now,
+            vault_mode=ctx.vault_mode,
+            removed_mount=queue.full_path,
+        )
         async with asyncio.timeout(timeout_s):
             with calling_for(queue.mount.uuid, Tenant(queue.scope.path, queue.path), timeout_s, is_revocation=True):
-                return await queue.hook.finish(context, txn.view(queue.mount.records(queue.scope)), deletion.name)
+                problem = await queue.hook.attempt(removal, queue.view(txn))
     except BadRecord:
         raise _Unfinished("a stored record is unreadable") from None
-    except (Sealed, Fatal, KeyPropagating):
+    except (Sealed, Fatal):
         raise
-    except NothingDone as failure:
-        raise _Unfinished(failure.error.message) from None
-    except HoldfastError as error:
-        raise _Unfinished(error.message) from None
     except Exception as error:  # noqa: BLE001  (a plugin may raise anything, with a secret in the message)
         raise _Unfinished(type(error).__name__) from None
+    if problem is None and removal.left_in_place:
+        attempts.warnings.add(f"left in place: {removal.left_in_place}")
+    return problem

@@ -21,6 +21,8 @@ from holdfast.core.leases.effects import EFFECTS, legacy_effects, legacy_prefix_
 from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, private_bytes
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
 from holdfast.core.leases.holders import Holders, schedule_check
+from holdfast.core.leases.obligation_list import ObligationList
+from holdfast.core.leases.obligations import lease_hooks
 from holdfast.core.leases.other_clusters import OtherClusters, is_local, with_confirmation, with_warning
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.synchronous import claim, revoke_now
@@ -28,7 +30,7 @@ from holdfast.core.leases.token_prefix_revocation import is_token_prefix, revoke
 from holdfast.core.leases.token_prefix_scan import count_response
 from holdfast.core.leases.wrapping_revocation import also_revoke_wrapping_tokens
 from holdfast.core.mounts.router import Paths, SystemMount
-from holdfast.core.mounts.table import find_mount_table
+from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.plugin import (
@@ -89,11 +91,12 @@ _TYPE: Mapping[str, Field] = {
 
 def lease_mounts(
     engines: Mapping[str, Engine],
+    methods: Mapping[str, Engine],
     check_side_effects: Callable[[], None],
     other_clusters: Callable[[], OtherClusters | None] = lambda: None,
 ) -> Sequence[SystemMount]:
-    """Return the system mounts for leases. engines: the secrets engines, by type."""
-    leases = LeasesEngine(engines, check_side_effects, other_clusters)
+    """Return the system mounts for leases. engines, methods: the secrets engines and auth methods, by type."""
+    leases = LeasesEngine(engines, methods, check_side_effects, other_clusters)
     return [
         SystemMount("sys/leases/", leases, lambda _: LEASES_PREFIX),
         _legacy_mount("renew", leases.renewing),
@@ -123,22 +126,33 @@ def _legacy_prefix_mount(name: str, operation: OperationSpec) -> SystemMount:
 class LeasesEngine:
     """Serves `sys/leases`.
 
-    engines: the secrets engines, by type.
+    engines, methods: the secrets engines and auth methods, by type.
     """
 
     type = "leases"
     help = "Look up, renew and revoke the leases of dynamic secrets."
-    sole_routes = ("", "after-rollback", "count", "lookup", "lookup/{prefix...}", "tidy")
+    sole_routes = (
+        "",
+        "after-rollback",
+        "count",
+        "lookup",
+        "lookup/{prefix...}",
+        "obligations",
+        "obligations/{id}",
+        "tidy",
+    )
 
     def __init__(
         self,
         engines: Mapping[str, Engine],
+        methods: Mapping[str, Engine],
         check_side_effects: Callable[[], None],
         other_clusters: Callable[[], OtherClusters | None] = lambda: None,
     ) -> None:
         self._other_clusters = other_clusters
         self._check_side_effects = check_side_effects
-        self._engines = hooks_by_type(engines)
+        self._engines = lease_hooks(engines, methods)
+        self._obligations = ObligationList({Kind.SECRET: self._engines, Kind.AUTH: hooks_by_type(methods)})
         terms: dict[str, Field] = {**_ID, "increment": Duration(help="Requested TTL, counted from now.")}
         self.renewing = OperationSpec(self._renew, "Renew a lease.", terms, serialize=False)
         self.revoking = OperationSpec(self._revoke, "Revoke a lease and its secret.", {**_ID, **_SYNC}, serialize=False)
@@ -161,6 +175,7 @@ class LeasesEngine:
         paths = (
             _path("import", {Operation.UPDATE: import_leases}),
             AfterRollback(self._engines, self._check_side_effects).path(),
+            *self._obligations.paths(),
             _path("", {Operation.READ: OperationSpec(_list_all, "List the irrevocable leases.", _TYPE)}, sudo=True),
             _path("count", {Operation.READ: OperationSpec(_count, "Count leases by mount.", _TYPE)}),
             _path(

@@ -27,6 +27,7 @@ from holdfast.core.plugin.leasing import (
     LeaseContext,
     RenewalRejected,
 )
+from holdfast.core.plugin.removals import RemovalWaits
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
@@ -47,6 +48,10 @@ _CAUSES: Mapping[type[HoldfastError], str] = {
 
 class EngineFailed(Exception):
     """An engine's lease hook failed. The message tells only the kind of error, unless that is EXPLAINED."""
+
+
+class Postponed(EngineFailed):
+    """An obligation must wait. The leader does not count that as a failure."""
 
 
 class LeaseHooks:
@@ -184,6 +189,8 @@ def _tenant_of(entry: LeaseEntry) -> Tenant:
 
 
 def _to_failure(error: Exception) -> EngineFailed:
+    if isinstance(error, RemovalWaits):
+        return Postponed(error.message)
     if isinstance(error, HoldfastError) and error.details == EXPLAINED:
         return EngineFailed(f"{error.reason}: {error.message}")
     for kind, cause in _CAUSES.items():

@@ -11,6 +11,9 @@ from holdfast.storage.decoding import FORMAT, decode_record
 
 EXPLICIT_SUFFIX = "-explicit"
 
+OBLIGATION_TYPE = "~obligation"
+"""The `mount_type` of a lease that stands for an obligation of a removed mount (`obligations.py`)."""
+
 
 class LeaseState(enum.StrEnum):
     """The state of a lease.
@@ -92,7 +95,9 @@ class LeaseEntry(msgspec.Struct, frozen=True, kw_only=True):
         return (self.renewed or self.issued) + timedelta(seconds=self.ttl_s)
 
     def is_outstanding(self) -> bool:
-        """Return False if the lease is forced, or only awaits a second revocation (`finish_revocation`)."""
+        """Return False if the lease is forced, has no secret, or only awaits a second revocation."""
+        if self.mount_type == OBLIGATION_TYPE:
+            return False
         return not self.force and (self.state is LeaseState.HELD or self.due != self.unconfirmed_until)
 
     def was_issued_under(self, prefix: str) -> bool:

@@ -112,7 +112,7 @@ class ExpirationManager:
     """Expires and revokes leases on the leader.
 
     barrier: returns the open barrier; raises Sealed.
-    engines: the secrets engines, by type.
+    engines, methods: the secrets engines and auth methods, by type.
     rate_per_s: the limit on revocations started per second.
     """
 
@@ -124,6 +124,7 @@ class ExpirationManager:
         engines: Mapping[str, Engine],
         runtime: Runtime,
         observer: Observer,
+        methods: Mapping[str, Engine] | None = None,
         grace_s: float = GRACE_S,
         rate_per_s: float = RATE_PER_S,
         check_side_effects: Callable[[], None] = lambda: None,
@@ -134,6 +135,7 @@ class ExpirationManager:
             consensus,
             barrier=barrier,
             engines=engines,
+            methods=methods or {},
             runtime=runtime,
             outcomes=observer,
             check_side_effects=check_side_effects,

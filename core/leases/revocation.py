@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import NamedTuple, Protocol, TypeVar
 
 import msgspec
@@ -19,12 +19,13 @@ from holdfast.cluster.raft.consensus import Conflicted, Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import expiration, store
-from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks
+from holdfast.core.leases.engine_calls import EngineFailed, LeaseHooks, Postponed
 from holdfast.core.leases.entries import LeaseEntry, LeaseState
+from holdfast.core.leases.obligations import abandon, lease_hooks
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import TRIES_MAX, overdue, retry_at
 from holdfast.core.plugin import Engine, StorageView
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.helpers.due_index import AGAIN_S
 from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent, InvalidArgument, Sealed
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import MAX_BATCH_BYTES
@@ -77,13 +78,14 @@ class Revoker:
         *,
         barrier: Callable[[], Barrier],
         engines: Mapping[str, Engine],
+        methods: Mapping[str, Engine],
         runtime: Runtime,
         outcomes: Outcomes,
         check_side_effects: Callable[[], None],
     ) -> None:
         self._consensus = consensus
         self._barrier = barrier
-        self._hooks = LeaseHooks(hooks_by_type(engines), runtime.random_bytes, check_side_effects)
+        self._hooks = LeaseHooks(lease_hooks(engines, methods), runtime.random_bytes, check_side_effects)
         self._runtime = runtime
         self._outcomes = outcomes
 
@@ -126,7 +128,7 @@ class Revoker:
                 finish_revocation(view, entry, now)
                 report.append(_REVOKED)
             else:
-                report.append(self._note_failure(view, entry, str(failed), now))
+                report.append(self._note_failure(txn, entry, str(failed), now))
         return report
 
     async def _revoke_batch(self, ids: Sequence[str]) -> Sequence[str]:
@@ -182,7 +184,11 @@ class Revoker:
                 finish_revocation(view, entry, now)
                 committed = await self._commit(txn)
             except EngineFailed as failure:
-                await self._commit_failure(lease_id, str(failure))
+                if isinstance(failure, Postponed) and not entry.force:
+                    _postpone(view, entry, now)
+                    await self._commit(txn)
+                else:
+                    await self._commit_failure(lease_id, str(failure))
                 return
             except TornRead:
                 continue
@@ -206,17 +212,19 @@ class Revoker:
             entry = await self._checked(txn, _load_if_due(view, lease_id, now))
             if entry is None:
                 return
-            report = self._note_failure(view, entry, problem, now)
+            report = self._note_failure(txn, entry, problem, now)
             if await self._commit(txn):
                 self._report([report])
                 return
 
-    def _note_failure(self, view: StorageView, entry: LeaseEntry, problem: str, now: datetime) -> _Outcome:
+    def _note_failure(self, txn: Transaction, entry: LeaseEntry, problem: str, now: datetime) -> _Outcome:
         """Record a failed revocation: schedule a retry or, if forced, delete it."""
+        view = txn.view(LEASES_PREFIX)
         jitter = int.from_bytes(self._runtime.random_bytes(2), "big") / 2**16
         again = retry_at(now, entry.tries + 1, jitter)
         after = expiration.failed(entry, problem, tries_max=TRIES_MAX, again=again)
         if entry.force:
+            abandon(txn, entry)
             store.remove(view, entry)
             return _Outcome("forced", entry.mount_type, problem, after.tries)
         store.change(view, entry, after)
@@ -246,6 +254,11 @@ class Revoker:
 
     def _transaction(self) -> Transaction:
         return Transaction(self._consensus, self._barrier())
+
+
+def _postpone(view: StorageView, entry: LeaseEntry, now: datetime) -> None:
+    due = now + timedelta(seconds=AGAIN_S)
+    store.change(view, entry, msgspec.structs.replace(entry, state=LeaseState.REVOKING, due=due, tries=0, problem=""))
 
 
 def finish_revocation(view: StorageView, entry: LeaseEntry, now: datetime) -> None:

@@ -1,7 +1,7 @@
 """Revokes the leases of mounts within the request that removes them.
 
 Credentials in external systems are revoked first. If one fails, the mounts stay, so that an operator can still correct
-their connections. The same holds for the deletions that plugins have queued (`deletions.py`).
+their connections. The mounts' obligations are attempted next, and outlive them if they fail (`deletions.py`).
 A second pass, after the removal, revokes the other leases and those that were issued meanwhile.
 Performance secondaries revoke their own leases when they see the removal, and a primary waits for their reports.
 A secondary waits until the primary has deleted the mounts' records.
@@ -19,13 +19,16 @@ from holdfast.core.imports.state import is_activated
 from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
 from holdfast.core.leases.deletions import (
     Attempts,
-    Deletion,
-    DeletionQueue,
+    abandon,
     find_deletions,
+    find_queues,
     finish_deletions,
-    unfinished_error,
+    keep_deletions,
+    note_in_use,
+    warn_of_remaining,
 )
 from holdfast.core.leases.engine_calls import LeaseHooks
+from holdfast.core.leases.obligations import find_kept
 from holdfast.core.leases.prefixes import ids_of_mount
 from holdfast.core.leases.revocation_queue import TOGETHER_MAX
 from holdfast.core.leases.store import LEASES_PREFIX
@@ -40,7 +43,6 @@ from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine, HandlerContext, Response
 from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.pending_deletions import DeletionContext
 from holdfast.proto.errors import Inconsistent
 from holdfast.storage.transaction import Transaction
 
@@ -97,7 +99,7 @@ class Unmounter:
         """Return the response to a request that removes a mount or a namespace.
 
         path: as in `Tombstone`. contents: its mounts, in `scope`. remove: called in this transaction or a later one.
-        abandon_deletions: a queued deletion that fails causes only a warning.
+        abandon_deletions: an obligation that fails is given up instead of kept.
         """
         hooks = LeaseHooks(self._engines, ctx.random_bytes, self._check_side_effects)
         mounts = contents.mounts.values()
@@ -108,12 +110,15 @@ class Unmounter:
         disabled = await tombstones.load_all(txn, contents.dropping)
         tombstone = _build_tombstone(path, awaited, disabled)
         removal = _Removal(ctx, hooks, _deadline())
-        queues = self._deletion_queues(scope, contents)
+        queues = find_queues(self._plugins, scope, contents)
         deletions = await find_deletions(queues, txn)
         hsm_warnings = await txn.unchecked(self._warn_of_hsm_keys(txn, scope, contents))
 
         async def write_removal(txn: Transaction) -> None:
-            if (prefix := await remove(txn)) and tombstone.mounts:
+            prefix = await remove(txn)
+            if prefix:
+                await note_in_use(queues, txn)
+            if prefix and tombstone.mounts:
                 tombstones.save(txn, prefix, tombstone)
 
         async def after_removal(commit: Commit) -> Sequence[str]:
@@ -127,25 +132,24 @@ class Unmounter:
             return Response(follow_up=after_removal if may_have_leases else None, warnings=hsm_warnings)
         if not await is_activated(txn):
             await remove(txn)
-            return Response(warnings=(_HELD, *_abandoned(deletions), *hsm_warnings))
+            return Response(warnings=(_HELD, *warn_of_remaining(deletions), *hsm_warnings))
         if external or deletions:
             self._check_side_effects()
 
-        async def remove_if_finished(problems: dict[str, str], txn: Transaction) -> Sequence[str]:
+        async def settle_and_remove(problems: dict[str, str], txn: Transaction) -> Sequence[str]:
             remaining = await find_deletions(queues, txn)
-            if remaining and not abandon_deletions:
-                raise unfinished_error(remaining, problems)
             await write_removal(txn)
-            return _abandoned(remaining)
+            if abandon_deletions:
+                return await abandon(remaining, txn)
+            return await keep_deletions(remaining, problems, txn)
 
         async def finish(commit: Commit) -> Sequence[str]:
             await removal.revoke_first(external, commit)
-            attempts = Attempts(problems={}, warnings=[])
+            attempts = Attempts(problems={}, warnings=set())
             if external or deletions:  # a revocation can queue a deletion
-                context = DeletionContext(now=ctx.now, vault_mode=ctx.vault_mode)
-                attempts = await finish_deletions(queues, context, removal.deadline, commit)
-            warnings = await commit(partial(remove_if_finished, attempts.problems))
-            return *attempts.warnings, *warnings, *await after_removal(commit)
+                attempts = await finish_deletions(queues, ctx, removal.deadline, commit)
+            warnings = await commit(partial(settle_and_remove, attempts.problems))
+            return *sorted(attempts.warnings), *warnings, *await after_removal(commit)
 
         return Response(follow_up=finish, warnings=hsm_warnings)
 
@@ -156,13 +160,6 @@ class Unmounter:
             if inventory.applies(mount.options):
                 warnings += await warn_of_hsm_keys(scope.path + path, txn.view(mount.records(scope)), inventory)
         return tuple(warnings)
-
-    def _deletion_queues(self, scope: Scope, contents: MountTable) -> list[DeletionQueue]:
-        return [
-            DeletionQueue(scope=scope, path=path, mount=mount, hook=hook)
-            for path, mount in contents.mounts.items()
-            if (hook := self._plugins[mount.kind].get(mount.type, NO_HOOKS).pending_deletions) is not None
-        ]
 
     async def _confirm(
         self, ctx: HandlerContext, tombstone: Tombstone, deadline: float, commit: Commit
@@ -190,10 +187,6 @@ class Unmounter:
 
     def _awaits_secondaries(self, tombstone: Tombstone, removed_at: int) -> bool:
         return tombstone.is_replicated and self._secondaries_need(tombstone.mounts, removed_at)
-
-
-def _abandoned(deletions: Sequence[Deletion]) -> list[str]:
-    return [f"not deleted in the external system: {deletion}" for deletion in deletions]
 
 
 async def _is_retained(ctx: HandlerContext, txn: Transaction, tombstone: Tombstone) -> bool:
@@ -290,7 +283,7 @@ class _Removal:
         if (timeout_s := self._remaining_s()) <= 0:
             return "too many for one request"
         entries = [await store.load(txn.view(LEASES_PREFIX), lease_id) for lease_id in ids]
-        unforced = [entry.id for entry in entries if entry is not None and not entry.force]
+        unforced = [entry.id for entry in entries if entry is not None and not entry.force and not find_kept(entry)]
         problems = await revoke_now(self.hooks, txn, unforced, self.ctx.now, timeout_s=timeout_s)
         await expiration.mark(txn, list(problems), self.ctx.now)
         return ", ".join(sorted(set(problems.values())))

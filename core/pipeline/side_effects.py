@@ -18,6 +18,7 @@ import asyncio
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -38,7 +39,13 @@ from holdfast.core.pipeline.committer import Committer, Reevaluate
 from holdfast.core.pipeline.contexts import tenant_of, view_of
 from holdfast.core.pipeline.deadline import Deadline
 from holdfast.core.pipeline.failures import attribute_to_mount
-from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
+from holdfast.core.plugin.side_effects import (
+    SIDE_EFFECT_S,
+    NothingDone,
+    SideEffectContext,
+    StepEnded,
+    SteppedSideEffect,
+)
 from holdfast.core.request import NewLease, Response, SideEffect
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.shares.share import FairShare
@@ -55,6 +62,9 @@ from holdfast.storage.transaction import Transaction
 
 SIDE_EFFECTS_MAX = 1024
 """The limit on concurrent side effects of all mounts."""
+
+_RESULT_S = 0.5
+"""The part of a request's time that a further step leaves for storing its result."""
 
 SLOW_S = 1.0
 """The duration above which a call to an external system is logged as slow, in seconds."""
@@ -158,7 +168,7 @@ class SideEffectRunner:
     async def _run(self, call: Call, intent: Intent, response: Response) -> Response:
         call.deadline.sent = True  # a caller that times out does not know the outcome
         try:
-            added = await self._do(intent)
+            added = await self._do_steps(call, intent)
         except NothingDone as nothing:
             attribute_to_mount(nothing.error, intent.admitted)
             await self._abort(call, intent, undo=False)
@@ -176,7 +186,27 @@ class SideEffectRunner:
 
         return (await self._committer.commit(call, record)).response
 
-    async def _do(self, intent: Intent) -> Mapping[str, Any] | None:
+    async def _do_steps(self, call: Call, intent: Intent) -> Mapping[str, Any] | None:
+        """Each step is fenced and follows a write, as a new side effect would."""
+        context = intent.context
+        while True:
+            try:
+                return await self._do(intent, context)
+            except StepEnded:
+                remaining_s = call.deadline.at - asyncio.get_running_loop().time() - _RESULT_S
+                if remaining_s < _RESULT_S:
+                    raise
+            self._check_side_effects()
+            context = SideEffectContext(Deadline(min(SIDE_EFFECT_S, remaining_s)))
+            await self._committer.commit_change(call, partial(self._checkpoint, intent))
+            call.deadline.sent = True
+
+    async def _checkpoint(self, intent: Intent, txn: Transaction) -> None:
+        assert isinstance(intent.side_effect, SteppedSideEffect)
+        await _check_mounted(intent, txn)
+        await intent.side_effect.checkpoint(view_of(txn, intent.admitted.route), self._runtime.now())
+
+    async def _do(self, intent: Intent, context: SideEffectContext) -> Mapping[str, Any] | None:
         """Run the side effect and return its extra response fields. Raises NothingDone or a HoldfastError.
 
         A slow or failing external system is logged, so that operators do not blame the node.
@@ -184,10 +214,12 @@ class SideEffectRunner:
         began_s = self._runtime.monotonic()
         problem = ""
         try:
-            timeout_s = intent.context.until.remaining_s()
+            timeout_s = context.until.remaining_s()
             async with asyncio.timeout(timeout_s):
                 with calling_for(intent.admitted.context.mount_uuid, _tenant(intent.admitted), timeout_s):
-                    return await intent.side_effect.do(intent.context)
+                    return await intent.side_effect.do(context)
+        except StepEnded:
+            raise
         except Corruption as error:  # a side effect has no storage, so this is not local damage
             problem = Inconsistent.reason
             raise Inconsistent(error.message) from None
@@ -209,8 +241,7 @@ class SideEffectRunner:
                 self._log.warning("act_failed" if problem else "act_slow", cause=cause, took_s=round(took_s, 1))
 
     async def _record(self, intent: Intent, txn: Transaction) -> None:
-        if not await _is_mounted(intent, txn):
-            raise FailedPrecondition("the mount was disabled or changed during the request: retry the request")
+        await _check_mounted(intent, txn)
         if intent.lease:
             await self._confirm(intent, txn)
         if intent.side_effect.record is not None:
@@ -274,6 +305,11 @@ def _limit_lease(entry: LeaseEntry, lifetime_s: int) -> LeaseEntry:
 
 def _tenant(admitted: Admitted) -> Tenant:
     return tenant_of(admitted.context.scope, admitted.route.mount_path, admitted.token)
+
+
+async def _check_mounted(intent: Intent, txn: Transaction) -> None:
+    if not await _is_mounted(intent, txn):
+        raise FailedPrecondition("the mount was disabled or changed during the request: retry the request")
 
 
 async def _is_mounted(intent: Intent, txn: Transaction) -> bool:

@@ -18,9 +18,9 @@ from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.inventory import NO_INVENTORY, Inventory
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.merging import MergeRule
-from holdfast.core.plugin.pending_deletions import PendingDeletions
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
 from holdfast.core.plugin.probes import Probe
+from holdfast.core.plugin.removals import UNSENT_OBLIGATIONS, Removals
 from holdfast.core.plugin.restrictions import Restriction
 from holdfast.core.plugin.usage import UsageReport
 from holdfast.core.request import Login, NewLease
@@ -81,8 +81,8 @@ class Hooks:
     """See `inventory.py`."""
     merge_rules: Sequence[MergeRule] = ()
     """See `merging.py`."""
-    pending_deletions: PendingDeletions | None = None
-    """See `pending_deletions.py`."""
+    removals: Removals | None = None
+    """See `removals.py`."""
     connection_probe: Probe | None = None
     """See `probes.py`."""
     deferrable_folder: str = ""
@@ -105,8 +105,10 @@ def resolve_hooks(engine: Engine) -> Hooks:
         declared.pop("external_state", None)
     if not isinstance(declared.get("inventory"), Inventory):
         declared.pop("inventory", None)
-    if not isinstance(declared.get("pending_deletions"), PendingDeletions):
-        declared.pop("pending_deletions", None)
+    if not isinstance(declared.get("removals"), Removals):
+        declared.pop("removals", None)
+    else:
+        declared["merge_rules"] = (*declared.get("merge_rules", ()), UNSENT_OBLIGATIONS)
     declared["revokes_in_view"] = declared.get("revokes_in_view") is True
     declared["periodic"] = _periodic_task(cast("Periodic", engine)) if callable(declared.get("periodic")) else None
     return Hooks(**declared)

@@ -9,8 +9,8 @@ revocation calls the engine's `revoke`, whether or not the side effect ran.
 3. In one write, `SideEffect.record` stores the result and the lease gets its real TTL. The client gets the response.
 
 After a crash at any point, everything that was created therefore has a lease. Put the external object's name in
-`NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is stored in the engine's records,
-where its periodic task finds and completes it; such a side effect must be idempotent.
+`NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is an obligation (`obligations.py`),
+or a record with which the engine's periodic task completes an idempotent side effect.
 
 *Late side effects.* A node that was suspended during a side effect resumes it later, possibly after another node has
 undone it. A side effect must therefore not take effect later than LATE_S after its intent: it checks its `Deadline`
@@ -20,7 +20,7 @@ before each step, and sets a timeout in the external system. An unconfirmed leas
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import datetime
@@ -45,6 +45,8 @@ __all__ = [
     "OptionalSideEffect",
     "SideEffect",
     "SideEffectContext",
+    "StepEnded",
+    "SteppedSideEffect",
     "Threads",
     "attempt_all",
     "in_order",
@@ -87,6 +89,13 @@ class OptionalSideEffect(SideEffect, frozen=True, kw_only=True):
     """Does early what the request has also queued. A cluster that changes no external system omits it."""
 
 
+class SteppedSideEffect(SideEffect, frozen=True, kw_only=True):
+    """A side effect without a lease that may need several deadlines. `do` raises StepEnded to be called again."""
+
+    checkpoint: Callable[[Any, datetime], Awaitable[None]]
+    """Takes the view and the time, and renews the intent before each further step. May be called more than once."""
+
+
 class NothingDone(Exception):
     """Raised by a side effect that certainly changed nothing, for example because it could not connect.
 
@@ -96,6 +105,10 @@ class NothingDone(Exception):
     def __init__(self, error: HoldfastError) -> None:
         super().__init__(error.reason)
         self.error = error
+
+
+class StepEnded(NothingDone):
+    """No call is in flight, and work remains. If the request has no time left, it ends as with NothingDone."""
 
 
 class LoginRejected(NothingDone):

@@ -133,6 +133,7 @@ EXTENSIONS: Mapping[str, Sequence[Extension]] = {
         Extension("internal/help", unmatched=_STATELESS),
         Extension("internal/stored-name", unmatched=_DELEGATES),
         Extension("leases/after-rollback", unmatched="it needs a root token"),
+        Extension("leases/obligations", unmatched=_NEW_FEATURE),
         Extension("join", _MEMBERSHIP),
         Extension("join-node", _MEMBERSHIP),
         Extension("join-token", _MEMBERSHIP),

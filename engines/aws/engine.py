@@ -24,6 +24,7 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
+    obligations,
 )
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
@@ -32,7 +33,7 @@ from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
-from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due, due_at, succeeds
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.inventory import Inventory, StoredObjects
@@ -49,12 +50,19 @@ from holdfast.core.plugin.presentation import (
     unmasked,
 )
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.removals import Removal, Removals
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.core.plugin.times import go_duration
-from holdfast.engines.aws.attention import CHECKS
 from holdfast.engines.aws.client import AwsClient, StsRequest
-from holdfast.engines.aws.deletions import declare_deletions
 from holdfast.engines.aws.external_state import ROOT_KEY, find_server
+from holdfast.engines.aws.obligations import (
+    OBLIGATIONS,
+    ROOT_PATH,
+    describe_in_use,
+    is_in_use,
+    rotation_name,
+    user_obligation,
+)
 from holdfast.engines.aws.records import (
     ASSUMED,
     CONFIG,
@@ -146,8 +154,14 @@ class AwsEngine:
         self._root = RootKey(self._cloud, self._threads)
         self._static = StaticRoles(self._cloud, self._threads)
         self.external_state = ExternalState(rotated=(ROOT_KEY, self._static.rotated_records), find_server=find_server)
-        self.attention = (self._static.attention, *CHECKS)
-        self.pending_deletions = declare_deletions(self._cloud, self._threads, self._root)
+        self.removals = Removals(
+            store=OBLIGATIONS,
+            config_path=ROOT_PATH,
+            remove=self._remove,
+            is_in_use=is_in_use,
+            describe_in_use=describe_in_use,
+        )
+        self.attention = (self._static.attention, *self.removals.attention())
 
     def paths(self) -> Sequence[PathSpec]:
         role = self._roles.captures
@@ -378,18 +392,29 @@ class AwsEngine:
         found = await self._threads.undo(self._cloud.remove_user, root, name)
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + _CONSISTENT_AFTER_S
         if not found and now < consistent_at and compatibility.retries_aws_user_removal(await view.feature_level()):
-            for moment in (now + AGAIN_S, consistent_at):
-                view.put(due_at(moment, USERS, name), b"")
+            await OBLIGATIONS.save(view, name, user_obligation(name, due=now + AGAIN_S, search_until=consistent_at))
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Perform the next due step of a key rotation, or repeat the deletion of a user."""
-        steps = {STATIC: self._static.run_step, CONFIG: self._root.run_step, USERS: self._remove_user}
+        """Perform the next due key rotation or obligation."""
+        steps = {
+            STATIC: self._static.run_step,
+            obligations.FOLDER: self.removals.run_step,
+            USERS: self.removals.run_step,
+            CONFIG: self._run_legacy_rotation_step,
+        }
         return await do_first_due(context, view, steps) or await self._static.expedite(context, view)
 
-    async def _remove_user(self, context: PeriodicContext, view: StorageView, name: str) -> None:
+    async def _run_legacy_rotation_step(self, context: PeriodicContext, view: StorageView, _name: str) -> None:
         root = await load_root(view, vault_mode=context.vault_mode)
-        removal = self._threads(self._cloud.remove_user, root, name, Deadline(SIDE_EFFECT_S / 2))
-        await succeeds(removal, context, view, USERS, name, failure="removal_failed")
+        await self.removals.run_step(context, view, rotation_name(root))
+
+    async def _remove(self, removal: Removal, view: StorageView) -> None:
+        user = removal.obligation.account
+        if not user:
+            await self._root.remove(removal, view)
+            return
+        root = await load_root(view, vault_mode=removal.vault_mode)
+        removal.was_found = await self._threads(self._cloud.remove_user, root, user, Deadline(SIDE_EFFECT_S / 2))
 
 
 def _root_risks(root: RootConfig) -> list[insecure.Risk]:

@@ -23,7 +23,7 @@ from holdfast.core.plugin.records import find
 CONFIG, ROOT, LEASE, ROLES, STATIC = "config", "root", "lease", "roles", "static-roles"
 
 USERS = "users"
-"""The name under which the periodic task's schedule lists IAM users whose deletion must be repeated."""
+"""Below feature level 6, the name under which the due index lists IAM users whose deletion must be repeated."""
 
 USER, ASSUMED, FEDERATED, SESSION = "iam_user", "assumed_role", "federation_token", "session_token"
 

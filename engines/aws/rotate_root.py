@@ -13,12 +13,16 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, SideEffect, StorageView
-from holdfast.core.plugin.helpers.due_index import due_at, succeeds
-from holdfast.core.plugin.pending_deletions import DeletionContext, using_root_key
-from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.removals import Removal, using_root_key
 from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.aws.client import AccessKey, AwsClient
+from holdfast.engines.aws.obligations import (
+    OBLIGATIONS,
+    is_in_use,
+    rotation_name,
+    rotation_obligation,
+)
 from holdfast.engines.aws.records import CONFIG, ROOT, RootConfig
 from holdfast.proto.errors import FailedPrecondition
 
@@ -44,9 +48,10 @@ class RootKey:
             )
         if root.changing or root.retired:
             raise FailedPrecondition("a rotation of this key is in progress: retry in two minutes")
-        due = due_at(now + LATE_S, CONFIG, ROOT)
-        save(view, _PATH, msgspec.structs.replace(root, changing=now))
-        view.put(due, b"")
+        name = rotation_name(root)
+        rotating = msgspec.structs.replace(root, changing=now)
+        save(view, _PATH, rotating)
+        await OBLIGATIONS.save(view, name, rotation_obligation(rotating, now + LATE_S))
         caller, new_keys = root.for_calls(vault_mode=ctx.vault_mode), list[AccessKey]()
 
         async def do(context: SideEffectContext) -> Mapping[str, Any]:
@@ -57,8 +62,12 @@ class RootKey:
             stored = await find(view, _PATH, RootConfig)
             if stored is None or stored.changing != now:
                 raise FailedPrecondition("the configuration was changed during the rotation, and that change was kept")
-            save(view, _PATH, msgspec.structs.replace(stored, changing=0, **changes))
-            view.delete(due)
+            stored = msgspec.structs.replace(stored, changing=0, **changes)
+            save(view, _PATH, stored)
+            if stored.retired:
+                await OBLIGATIONS.save(view, name, rotation_obligation(stored, now + _PROPAGATION_S))
+            else:
+                await OBLIGATIONS.cancel(view, name)
 
         async def record(view: StorageView) -> None:
             await ended(
@@ -68,37 +77,28 @@ class RootKey:
                 retired=root.access_key,
                 retired_secret=root.secret_key,
             )
-            view.put(due_at(ctx.now.timestamp() + _PROPAGATION_S, CONFIG, ROOT), b"")
 
         return Response(data={}, act=SideEffect(do=do, record=record, forget=ended))
 
-    async def run_step(self, context: PeriodicContext, view: StorageView, name: str) -> None:  # noqa: ARG002
-        """Delete the previous access key, and any key orphaned by an interrupted rotation."""
-        root = await find(view, _PATH, RootConfig)
-        if root is None or not (root.changing or root.retired):
+    async def remove(self, removal: Removal, view: StorageView) -> None:
+        """Delete the previous access key, or any key orphaned by an interrupted rotation."""
+        target = removal.obligation.target
+        stored = await find(view, _PATH, RootConfig)
+        if stored is None or stored.access_key != target["current"]:  # this key may belong to another user
+            if not await is_in_use(removal.obligation, view):
+                removal.left_in_place = removal.obligation.description
             return
-        root = msgspec.structs.replace(root, retired_secret="")
-        save(view, _PATH, root)
-        caller = root.for_calls(vault_mode=context.vault_mode)
-        step = self._threads(self._clean, caller, context.now, Deadline(SIDE_EFFECT_S / 2))
-        if await succeeds(step, context, view, CONFIG, ROOT, failure="root_rotation_failed"):
+        root = msgspec.structs.replace(stored, retired_secret="")
+        if not removal.removed_mount:  # the propagation delay has passed
+            save(view, _PATH, root)
+        caller = root.for_calls(vault_mode=removal.vault_mode)
+        with using_root_key(is_new=bool(removal.removed_mount and stored.retired_secret)):
+            await self._threads(self._clean, caller, target, removal.now, Deadline(SIDE_EFFECT_S / 2))
+        if (root.changing, root.retired) == (target["since"], target["retired"]):
             save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))
 
-    async def finish(self, context: DeletionContext, view: StorageView) -> None:
-        """Like `run_step`, but before it is due. Raises if another key may remain."""
-        root = await find(view, _PATH, RootConfig)
-        if root is None or not (root.changing or root.retired):
-            return
-        context.check_write_ended(root.changing + LATE_S)
-        is_new = bool(root.retired_secret)
-        root = msgspec.structs.replace(root, retired_secret="")
-        caller = root.for_calls(vault_mode=context.vault_mode)
-        with using_root_key(is_new=is_new):
-            await self._threads(self._clean, caller, context.now, Deadline(SIDE_EFFECT_S / 2))
-        save(view, _PATH, msgspec.structs.replace(root, changing=0, retired=""))
-
-    def _clean(self, root: RootConfig, now: datetime, until: Deadline) -> None:
-        if root.changing:
-            self._cloud.delete_unknown_keys(root, "", (root.access_key,), root.changing, now, until)
-        if root.retired:
-            self._cloud.remove_key(root, "", root.retired, until)
+    def _clean(self, root: RootConfig, target: Mapping[str, Any], now: datetime, until: Deadline) -> None:
+        if target["since"]:
+            self._cloud.delete_unknown_keys(root, "", (root.access_key,), target["since"], now, until)
+        if target["retired"]:
+            self._cloud.remove_key(root, "", target["retired"], until)

@@ -32,28 +32,27 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.folder import Folder
-from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.presentation import UNCONFIRMED, Format
-from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
 from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, is_rsa_key, project_of
+from holdfast.engines.gcp.obligations import (
+    OBLIGATIONS,
+    schedule_deletion,
+)
 from holdfast.engines.gcp.records import (
     CONSISTENT_AFTER_S,
-    DOOMED,
     KEY,
     ROLESETS,
     STATIC,
     TOKEN,
     Account,
     PendingDeletion,
-    cancel_deletion,
     load_config,
-    schedule_deletion,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable, Unimplemented
 
@@ -261,7 +260,7 @@ class Accounts(Folder[Account]):
             return response
         name = ctx.random_bytes(12).hex()
         deletion = self._deletion(ctx, account, key_only=False)
-        schedule_deletion(view, name, deletion, ctx.now.timestamp())
+        await schedule_deletion(view, name, deletion, ctx.now.timestamp())
         if self.path == STATIC and deletion.key:
             with suppress(FailedPrecondition, BadRecord):  # the deletion stays queued until there are credentials
                 api_context = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now)
@@ -302,7 +301,7 @@ class Accounts(Folder[Account]):
         intent = ctx.random_bytes(12).hex()
         deletion = self._deletion(ctx, after, key_only=key_only)
         deletion = msgspec.structs.replace(_without(deletion, before), writing_until=now + LATE_S)
-        due = schedule_deletion(view, intent, deletion, deletion.writing_until)
+        await schedule_deletion(view, intent, deletion, deletion.writing_until)
         if self.path == STATIC:
             await legacy_markers.mark_gcp_account_write(view, intent)
         key_id, is_propagating = "", False
@@ -322,19 +321,19 @@ class Accounts(Folder[Account]):
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
                 raise FailedPrecondition("the account was changed concurrently: read it, then retry")
-            cancel_deletion(view, intent, due)
+            await OBLIGATIONS.cancel(view, intent)
             self.save(ctx, view, msgspec.structs.replace(after, private_key_id=key_id))
             if before is not None:
                 replaced = _without(self._deletion(ctx, before, key_only=key_only), after)
-                schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
+                await schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
 
         async def discard_intent(view: StorageView) -> None:
             if is_propagating or resumed:
-                if await view.get(f"{DOOMED}/{unfinished}") is not None:
+                if await OBLIGATIONS.load(view, unfinished) is not None:
                     return  # another request's account is already retained, so this account is deleted
                 retained = msgspec.structs.replace(deletion, writing_until=now + CONSISTENT_AFTER_S)
-                schedule_deletion(view, unfinished, retained, retained.writing_until)
-            cancel_deletion(view, intent, due)
+                await schedule_deletion(view, unfinished, retained, retained.writing_until)
+            await OBLIGATIONS.cancel(view, intent)
 
         return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
@@ -373,11 +372,11 @@ def _unfinished_name(ctx: HandlerContext, account: Account) -> str:
 
 async def _resume(view: StorageView, name: str, now: float) -> str:
     """Reuse the service account that an unfinished earlier attempt created. Return its email address, or ""."""
-    deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
-    if deletion is None or deletion.writing_until < now + LATE_S:
+    obligation = await OBLIGATIONS.load(view, name)
+    if obligation is None or obligation.writing_until < now + LATE_S:
         return ""
-    cancel_deletion(view, name, due_at(deletion.writing_until, DOOMED, name))
-    return deletion.email
+    await OBLIGATIONS.cancel(view, name)
+    return obligation.account
 
 
 def _account_id(ctx: HandlerContext) -> str:

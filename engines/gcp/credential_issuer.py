@@ -36,6 +36,9 @@ from holdfast.engines.gcp.keys import (
     key_file,
     project_of,
 )
+from holdfast.engines.gcp.obligations import (
+    schedule_deletion,
+)
 from holdfast.engines.gcp.records import (
     CONSISTENT_AFTER_S,
     KEY,
@@ -47,7 +50,6 @@ from holdfast.engines.gcp.records import (
     Impersonated,
     PendingDeletion,
     load_config,
-    schedule_deletion,
 )
 from holdfast.proto.errors import FailedPrecondition
 
@@ -185,7 +187,7 @@ class CredentialIssuer:
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
         if not found and now < consistent_at and not await _is_former_roleset_account(view, context.path, email):
             deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=consistent_at)
-            schedule_deletion(view, f"key-{public}", deletion, now)
+            await schedule_deletion(view, f"key-{public}", deletion, now)
 
 
 async def import_key(lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:

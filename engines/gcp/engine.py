@@ -25,6 +25,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
+    obligations,
 )
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
@@ -34,18 +35,23 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due, review_due
 from holdfast.core.plugin.helpers.http_json import check_url
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
-from holdfast.core.plugin.pending_deletions import PendingDeletions
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import ROTATION_FIELDS, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.removals import Removals
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp.accounts import Accounts
-from holdfast.engines.gcp.attention import CHECKS
-from holdfast.engines.gcp.cleanup import Cleanup, describe_deletions
+from holdfast.engines.gcp.cleanup import Cleanup
 from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
 from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
 from holdfast.engines.gcp.external_state import EXTERNAL_STATE
 from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
+from holdfast.engines.gcp.obligations import (
+    OBLIGATIONS,
+    describe_in_use,
+    is_in_use,
+    schedule_deletion,
+)
 from holdfast.engines.gcp.records import (
     CONFIG,
     CONSISTENT_AFTER_S,
@@ -59,10 +65,7 @@ from holdfast.engines.gcp.records import (
     Impersonated,
     PendingConfig,
     PendingDeletion,
-    cancel_deletion,
-    correct_times,
     load_config,
-    schedule_deletion,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -122,7 +125,6 @@ class GcpEngine:
         ),
         main_list="roleset",
     )
-    attention = CHECKS
     external_state = EXTERNAL_STATE
     sole_routes = (
         "config",
@@ -145,7 +147,14 @@ class GcpEngine:
         self._threads = Threads()
         self._secrets = CredentialIssuer(self._google, self._threads, make_key)
         self._cleanup = Cleanup(self._google, self._threads)
-        self.pending_deletions = PendingDeletions(find=describe_deletions, finish=self._cleanup.finish)
+        self.removals = Removals(
+            store=OBLIGATIONS,
+            config_path=CONFIG,
+            remove=self._cleanup.remove,
+            is_in_use=is_in_use,
+            describe_in_use=describe_in_use,
+        )
+        self.attention = self.removals.attention()
         self._accounts = [
             Accounts(folder, self._google, self._threads, self._secrets, make_key, cleanup=self._cleanup)
             for folder in (ROLESETS, STATIC)
@@ -238,7 +247,7 @@ class GcpEngine:
         auth, private_key = config.api_context(ctx.now), await ctx.generate(self._new_key)
         email = config.credentials.client_email
         intent, before = ctx.random_bytes(12).hex(), ctx.random_bytes(12).hex()
-        due = schedule_deletion(
+        await schedule_deletion(
             view,
             intent,
             PendingDeletion(
@@ -265,8 +274,8 @@ class GcpEngine:
                 CONFIG,
                 msgspec.structs.replace(stored, credentials=changed, previous=old, propagated_at=now + PROPAGATION_S),
             )
-            cancel_deletion(view, intent, due)
-            schedule_deletion(
+            await OBLIGATIONS.cancel(view, intent)
+            await schedule_deletion(
                 view,
                 before,
                 PendingDeletion(email=email, key=fingerprint(old.private_key), search_until=now + CONSISTENT_AFTER_S),
@@ -274,7 +283,7 @@ class GcpEngine:
             )
 
         async def discard_intent(view: StorageView) -> None:
-            cancel_deletion(view, intent, due)
+            await OBLIGATIONS.cancel(view, intent)
 
         return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
@@ -318,5 +327,5 @@ class GcpEngine:
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next scheduled deletion that is due."""
-        worked = await do_first_due(context, view, {DOOMED: self._cleanup.run_step})
-        return worked or await review_due(context, view, {DOOMED: correct_times})
+        steps = dict.fromkeys((obligations.FOLDER, DOOMED), self.removals.run_step)
+        return await do_first_due(context, view, steps) or await review_due(context, view, {})

@@ -4,7 +4,8 @@ config/root                   the engine's credentials (`Config`)
 roleset/<name>                a service account that the engine created (`Account`)
 static-account/<name>         an existing service account (`Account`)
 impersonated-account/<name>   a service account that the engine impersonates (`Impersonated`)
-doomed/<id>                   resources scheduled for deletion (`PendingDeletion`)
+doomed/<id>                   below feature level 6, an obligation (`PendingDeletion`)
+prior-grants/<digest>         see `prior_grants.py`
 key-id/<fingerprint>          the id of a leased key
 due/<slot>/<what>             see `core/plugin/helpers/due_index.py`
 """
@@ -16,12 +17,10 @@ from typing import Annotated
 
 import msgspec
 
-from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import Duration, StorageView, Text
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
-from holdfast.core.plugin.helpers.due_index import AGAIN_S, due_at
-from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.records import find
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ENDPOINT, ApiContext
 from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials
 from holdfast.proto.errors import FailedPrecondition
@@ -124,32 +123,6 @@ class PendingDeletion(msgspec.Struct, frozen=True, kw_only=True):
     key_id: str = ""
     search_until: float = 0
     writing_until: float = 0
-
-
-def schedule_deletion(view: StorageView, name: str, doomed: PendingDeletion, at: float) -> str:
-    """Schedule a deletion for the Unix time `at`. Return its path in the due index, which is needed to cancel it."""
-    due = due_at(at, DOOMED, name)
-    save(view, f"{DOOMED}/{name}", doomed)
-    view.put(due, b"")
-    return due
-
-
-async def correct_times(view: StorageView, name: str, now: float) -> float:
-    """Implement `due_index.Correct` for a deletion."""
-    latest = now + CONSISTENT_AFTER_S
-    deletion = await find(view, f"{DOOMED}/{name}", PendingDeletion)
-    if deletion is not None and is_ahead(max(deletion.search_until, deletion.writing_until), latest + AGAIN_S):
-        corrected = msgspec.structs.replace(
-            deletion, search_until=min(deletion.search_until, latest), writing_until=min(deletion.writing_until, latest)
-        )
-        save(view, f"{DOOMED}/{name}", corrected)
-    return latest
-
-
-def cancel_deletion(view: StorageView, name: str, due: str) -> None:
-    """Cancel a scheduled deletion."""
-    view.delete(f"{DOOMED}/{name}")
-    view.delete(due)
 
 
 async def load_config(view: StorageView, *, allows_node: bool = False) -> Config:

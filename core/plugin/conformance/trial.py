@@ -22,7 +22,13 @@ from holdfast.core.plugin.context import inline
 from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.generation import Generate, Generations
-from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, NothingDone, SideEffectContext
+from holdfast.core.plugin.side_effects import (
+    SIDE_EFFECT_S,
+    NothingDone,
+    SideEffectContext,
+    StepEnded,
+    SteppedSideEffect,
+)
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import HoldfastError
 
@@ -208,6 +214,11 @@ async def run_side_effect(response: Response, view: MemoryView, *, record: bool 
     assert response.act is not None, "the response has no side effect"
     try:
         added = await response.act.do(SideEffectContext(Deadline(SIDE_EFFECT_S), LATER))
+    except StepEnded:
+        assert isinstance(response.act, SteppedSideEffect)
+        await response.act.checkpoint(view, NOW)
+        view.commit()
+        return await run_side_effect(response, view, record=record)
     except NothingDone:
         if response.act.forget is not None:
             await response.act.forget(view)

@@ -11,7 +11,7 @@ import structlog
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.names import sorted_names
+from holdfast.core.plugin.names import scan, sorted_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import Fatal, HoldfastError
@@ -155,8 +155,18 @@ async def find_last_error(view: StorageView, now: float, folder: str, name: str)
     return ""
 
 
-async def read_failure(view: StorageView, entry: str, folder: str) -> tuple[str, str] | None:
-    """Return the record's name and last error if an entry, relative to the index, retries a record of a folder."""
-    scheduled_folder, _, name = entry.partition("/")[2].partition(":")
-    error = await read_error(view, f"{DUE}/{entry}") if scheduled_folder == folder else ""
-    return (name, error) if error else None
+async def find_entries(view: StorageView, folder: str, name: str) -> dict[int, str]:
+    """Return the times of a record's committed entries, each with its last error."""
+    entries = {}
+    with view.listings(checked=False):  # there may be too many slots for preconditions
+        async for slot in scan(view, DUE):
+            moment = int(slot.removesuffix("/")) * SLOT_S
+            if await view.probe(due_at(moment, folder, name)):
+                entries[moment] = await read_error(view, due_at(moment, folder, name))
+    return entries
+
+
+async def delete_entries(view: StorageView, folder: str, name: str) -> None:
+    """Delete a record's committed entries."""
+    for moment in await find_entries(view, folder, name):
+        view.delete(due_at(moment, folder, name))

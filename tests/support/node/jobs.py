@@ -63,6 +63,7 @@ class LeaderJobs:
             self._node.consensus,
             barrier=self._node.open_barrier,
             engines=self._engines,
+            methods=self._methods,
             runtime=replace(self._runtime, on_fatal=_fatal),
             observer=self.observer,
             rate_per_s=self.rate_per_s,
