@@ -13,8 +13,10 @@ import msgspec
 from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import records
+from holdfast.core.plugin.contract import StorageView
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.transaction import Transaction
+from holdfast.storage.view import View, transaction_of
 
 PREFIX = "local/left-in-place"
 
@@ -39,6 +41,13 @@ def note(txn: Transaction, mount_path: str, objects: Sequence[str]) -> None:
         objects = [*objects[:_OBJECTS_MAX], f"{len(objects) - _OBJECTS_MAX} more objects"]
     record = LeftInPlace(mount=mount_path, objects=tuple(objects))
     records.save(txn, f"{PREFIX}/{hashlib.sha256(msgspec.msgpack.encode(record)).hexdigest()[:32]}", record)
+
+
+async def note_in_mount(view: StorageView, description: str, mount_path: str = "") -> None:
+    """Like `note`, for a plugin. Equal descriptions are listed once."""
+    if isinstance(view, View):  # there is no list outside a node
+        txn = transaction_of(view)
+        note(txn, mount_path or await txn.unchecked(find_mount_path(txn, view.prefix)), [description])
 
 
 async def find_mount_path(txn: Transaction, prefix: str) -> str:

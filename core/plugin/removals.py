@@ -22,11 +22,11 @@ from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DELAY_S_MAX, DUE
 from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.obligations import FOLDER, Obligation, ObligationStore, put_obligation
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, Rejected, Sealed
-from holdfast.storage.view import View, transaction_of
 
 log = structlog.stdlib.get_logger(__name__)
 
@@ -69,6 +69,10 @@ class Removal:
     """The plugin sets it to describe what it will never remove."""
 
 
+async def _never_in_use(_obligation: Obligation, _view: StorageView) -> bool:
+    return False
+
+
 @dataclass(frozen=True, kw_only=True)
 class Removals:
     """What a plugin declares about its external objects."""
@@ -78,10 +82,12 @@ class Removals:
     """The path under which `sys/attention` reports a failure."""
     remove: Callable[[Removal, StorageView], Awaitable[None]]
     """Must be idempotent. It raises a HoldfastError or NothingDone if the object may remain."""
-    is_in_use: Callable[[Obligation, StorageView], Awaitable[bool]]
+    is_in_use: Callable[[Obligation, StorageView], Awaitable[bool]] = _never_in_use
     """Returns whether a stored record needs the object of an adopted obligation."""
-    describe_in_use: Callable[[StorageView], AsyncIterator[str]]
+    describe_in_use: Callable[[StorageView], AsyncIterator[str]] = lambda _view: paced(())
     """Describes the objects of the stored records. Disabling the mount leaves them in place."""
+    reports_rotation_at_once: bool = False
+    """Whether `sys/attention` lists a root rotation before it has failed or is late."""
 
     async def attempt(self, removal: Removal, view: StorageView) -> HoldfastError | None:
         """Delete the obligation if it is now fulfilled. Otherwise store its progress, and return why it remains."""
@@ -95,7 +101,8 @@ class Removals:
             error = failure.error if isinstance(failure, NothingDone) else failure
         else:
             await self.store.cancel(view, removal.name)
-            await _note_left_in_place(removal, view)
+            if removal.left_in_place:
+                await left_in_place.note_in_mount(view, removal.left_in_place, removal.removed_mount)
             return None
         remaining = replace(
             obligation,
@@ -146,7 +153,8 @@ class Removals:
         if obligation is None:
             return
         due = datetime.fromtimestamp(obligation.due, UTC)
-        if not obligation.problem and due > context.now - GRACE:
+        is_always_listed = self.reports_rotation_at_once and not obligation.account
+        if not (obligation.problem or due <= context.now - GRACE or is_always_listed):
             return
         if obligation.account:
             subject = Subject.singleton(Kind.EXTERNAL_ACCOUNT, self.config_path)
@@ -172,13 +180,6 @@ def _with_corrected_times(obligation: Obligation, now: float) -> Obligation:
         search_until=min(obligation.search_until, latest),
         writing_until=min(obligation.writing_until, latest),
     )
-
-
-async def _note_left_in_place(removal: Removal, view: StorageView) -> None:
-    if removal.left_in_place and isinstance(view, View):  # there is no list outside a node
-        txn = transaction_of(view)
-        path = removal.removed_mount or await left_in_place.find_mount_path(txn, view.prefix)
-        left_in_place.note(txn, path, [removal.left_in_place])
 
 
 async def _split_unsent(histories: Histories) -> AsyncIterator[ChangedObject]:

@@ -21,12 +21,13 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import MOUNT_DATA, Scope
 from holdfast.core.mounts.table import BINARY_TYPE, Kind, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import attention, deleted_connections, records
+from holdfast.core.plugin import attention, deleted_connections, left_in_place, records
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_search import DifferenceSearch, State
+from holdfast.core.restore.obligations import adopt_obligations
 from holdfast.core.restore.records import (
     COPIES,
     LEASES,
@@ -114,11 +115,15 @@ class Comparison:
             async for mount in paced(mounts.values()):
                 with self._tolerating_errors():
                     await self._keep_revocable(mount)
+                with self._tolerating_errors():
+                    await self._keep_obligations(mount)
             async for lease_id in scan_tree(self._replaced(), f"{LEASES_PREFIX}/entry"):
                 with self._tolerating_errors():
                     await self._keep_lease(lease_id)
             await self._report_changed_removals()
             await self._keep_removals()
+            with self._tolerating_errors():
+                self._add(_below(left_in_place.PREFIX, await _read_tree(self._replaced, left_in_place.PREFIX)))
             await self._keep_differences(enabled)
 
     async def _keep_differences(self, replaced_mounts: dict[str, MountRef]) -> None:
@@ -247,6 +252,17 @@ class Comparison:
             for declared in self._plugins.hooks(mount).external_state.rotated:
                 if declared.login_fields:
                     await self._keep_logins(mount, declared, deletions)
+
+    async def _keep_obligations(self, mount: MountRef) -> None:
+        """Keep a mount's pending removals. If the snapshot lacks the mount, they continue after the repair."""
+        removals = self._plugins.hooks(mount).removals
+        replaced = self._replaced().view(mount.prefix)
+        if removals is None or not await removals.store.names(replaced):
+            return
+        if self._snapshot_has_storage(mount):
+            self.writes |= await adopt_obligations(removals, replaced, self._snapshot, mount.prefix)
+        else:
+            await self._retain(mount)
 
     def _snapshot_has_storage(self, mount: MountRef) -> bool:
         return mount.prefix in self._restored_mounts or mount.prefix in self._restored_removals

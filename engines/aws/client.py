@@ -10,6 +10,7 @@ import contextlib
 import functools
 import json
 import logging
+import re
 import secrets
 import threading
 import time
@@ -28,12 +29,13 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import url_address
 from holdfast.core.outbound.failures import transport_error
+from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.helpers.provider_errors import redact_reason
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
-from holdfast.proto.errors import FailedPrecondition, Overloaded, Unavailable, Unreachable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Overloaded, Unavailable, Unreachable
 
 _CONNECT_S, _READ_S = 5, 10
 
@@ -73,6 +75,19 @@ _ATTACHMENTS = (
 Each entry has the list operation, its items and their key, and the delete operation and its argument.
 """
 
+_LATER_ATTACHMENTS = (
+    ("list_signing_certificates", "Certificates", "CertificateId", "delete_signing_certificate", "CertificateId"),
+    ("list_ssh_public_keys", "SSHPublicKeys", "SSHPublicKeyId", "delete_ssh_public_key", "SSHPublicKeyId"),
+    (
+        "list_service_specific_credentials",
+        "ServiceSpecificCredentials",
+        "ServiceSpecificCredentialId",
+        "delete_service_specific_credential",
+        "ServiceSpecificCredentialId",
+    ),
+)
+"""The same for what only others attach. These calls, and their permissions, are needed only after a conflict."""
+
 T = TypeVar("T")
 
 _client_lock = threading.Lock()
@@ -83,6 +98,8 @@ class AccessKey(msgspec.Struct, frozen=True):
 
     key_id: str
     secret: str
+    account: str = ""
+    """The ID of the AWS account, for the key of a new user."""
 
     def __repr__(self) -> str:
         return "<AccessKey>"
@@ -122,6 +139,7 @@ class AwsClient:
         """Create an IAM user for the role and return its access key. `policy` names the inline policy."""
         iam = _client("iam", root, until)
         keys: list[AccessKey] = []
+        users: list[Any] = []
         tags = [{"Key": key, "Value": value} for key, value in role.iam_tags.items()]
         boundary = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
 
@@ -129,7 +147,9 @@ class AwsClient:
             return lambda: _retry_until_propagated(lambda: _call(iam, operation, UserName=name, **more))
 
         in_order(
-            lambda: _call(iam, "create_user", UserName=name, Path=role.user_path or "/", Tags=tags, **boundary),
+            lambda: users.append(
+                _call(iam, "create_user", UserName=name, Path=role.user_path or "/", Tags=tags, **boundary)
+            ),
             *(call("attach_user_policy", PolicyArn=arn) for arn in role.policy_arns),
             *(
                 [call("put_user_policy", PolicyName=policy, PolicyDocument=role.policy_document)]
@@ -139,29 +159,22 @@ class AwsClient:
             *(call("add_user_to_group", GroupName=group) for group in role.iam_groups),
             lambda: keys.append(_retry_until_propagated(lambda: _new_key(iam, name))),
         )
-        return keys[0]
+        account = re.search(r"::(\d+):", users[0].get("User", {}).get("Arn", ""))
+        return msgspec.structs.replace(keys[0], account=account[1] if account else "")
+
+    def account_id(self, root: RootConfig, until: Deadline) -> str:
+        """Return the ID of the engine's AWS account. That needs no permission."""
+        return str(_call_sts(root, "get_caller_identity", until, {})["Account"])
 
     def remove_user(self, root: RootConfig, name: str, until: Deadline) -> bool:
-        """Delete an IAM user with its access keys, group memberships and policies, and return whether it was found.
+        """Delete an IAM user with all that is attached to it, and return whether it was found.
 
         The keys are deleted first, and a failure does not stop the other steps, each of which reduces the access.
         """
-        iam, deleted = _client("iam", root, until), list[bool]()
-
-        def clear(listing: str, items: str, key: str, removal: str, argument: str) -> None:
-            attempt_all(
-                functools.partial(
-                    _delete_if_exists, iam, removal, UserName=name, **{argument: item[key] if key else item}
-                )
-                for item in _list_if_exists(iam, listing, items, UserName=name)
-            )
-
-        attempt_all(
-            (
-                *(functools.partial(clear, *attachment) for attachment in _ATTACHMENTS),
-                lambda: deleted.append(_delete_if_exists(iam, "delete_user", UserName=name)),
-            )
-        )
+        iam = _client("iam", root, until)
+        deleted: list[bool] = []
+        steps = (functools.partial(_detach, iam, name, attachment) for attachment in _ATTACHMENTS)
+        attempt_all((*steps, lambda: deleted.append(_delete_user(iam, name))))
         return deleted[0]
 
     def token(self, root: RootConfig, role: Role, request: StsRequest, until: Deadline) -> Mapping[str, Any]:
@@ -243,6 +256,44 @@ class AwsClient:
         """Delete an access key, if it exists."""
         user = {"UserName": name} if name else {}
         _delete_if_exists(_client("iam", root, until), "delete_access_key", **user, AccessKeyId=key_id)
+
+
+def _detach(iam: _Service, user: str, attachment: tuple[str, str, str, str, str]) -> None:
+    listing, items, key, removal, argument = attachment
+    attempt_all(
+        functools.partial(_delete_if_exists, iam, removal, UserName=user, **{argument: item[key] if key else item})
+        for item in _list_if_exists(iam, listing, items, UserName=user)
+    )
+
+
+def _delete_user(iam: _Service, user: str) -> bool:
+    """Delete a user, if necessary after what others have attached. Return whether it was found."""
+    try:
+        return _delete_if_exists(iam, "delete_user", UserName=user)
+    except _AwsRejected as error:
+        if error.code != "DeleteConflict":
+            raise
+    steps = (functools.partial(_detach, iam, user, attachment) for attachment in _LATER_ATTACHMENTS)
+    denial: HoldfastError | None = None
+    try:
+        attempt_all((functools.partial(_remove_console_access, iam, user), *steps))
+    except FailedPrecondition as error:  # the user may have nothing of that kind
+        denial = error
+    try:
+        _delete_if_exists(iam, "delete_user", UserName=user)
+    except _AwsRejected as error:
+        raise FailedPrecondition((denial or error.error).message, details=EXPLAINED) from None
+    return True
+
+
+def _remove_console_access(iam: _Service, user: str) -> None:
+    """The password goes first, so that it never works without its second factor."""
+    _delete_if_exists(iam, "delete_login_profile", UserName=user)
+    for device in _list_if_exists(iam, "list_mfa_devices", "MFADevices", UserName=user):
+        serial = device["SerialNumber"]
+        _delete_if_exists(iam, "deactivate_mfa_device", UserName=user, SerialNumber=serial)
+        if ":mfa/" in serial:
+            _delete_if_exists(iam, "delete_virtual_mfa_device", SerialNumber=serial)
 
 
 def _created_at(key: Mapping[str, Any]) -> float:
@@ -466,7 +517,7 @@ def _list_if_exists(iam: _Service, operation: str, members: str, **arguments: An
 def _list_all(iam: _Service, operation: str, members: str, **arguments: Any) -> list[Any]:
     """Return the items of a paginated list operation, stopping once there are 1000 or more."""
     page = _call(iam, operation, **arguments)
-    items = list(page[members])
+    items = list(page.get(members, ()))
     while page.get("IsTruncated") and len(items) < 1000:
         page = _call(iam, operation, Marker=page["Marker"], **arguments)
         items += page[members]

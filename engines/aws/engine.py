@@ -31,7 +31,7 @@ from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_reco
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers import compatibility
-from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION, NO_WORKLOAD_IDENTITY
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_http_url
@@ -160,6 +160,7 @@ class AwsEngine:
             remove=self._remove,
             is_in_use=is_in_use,
             describe_in_use=describe_in_use,
+            reports_rotation_at_once=True,
         )
         self.attention = (self._static.attention, *self.removals.attention())
 
@@ -305,17 +306,20 @@ class AwsEngine:
         if kind != USER:
             return self._token(ctx, root, role, kind, usernames.generate(template, template_data))
         user = usernames.generate(template, template_data, length_max=64)
+        private = {"username": user}
 
         async def make(context: SideEffectContext) -> Mapping[str, Any]:
             key = await self._threads(self._cloud.make_user, root, role, user, name, context.until)
+            if key.account:
+                private.update(issuing_server.lease_data(key.account), issuer=root.access_key)
             return {"access_key": key.key_id, "secret_key": key.secret, "session_token": None}
 
         lease = await find(view, f"{CONFIG}/{LEASE}", LeaseConfig)
         ttl_s, max_ttl_s = (lease.lease, lease.lease_max) if lease else (0, 0)
         return Response(
             data={},
-            lease=NewLease(ttl_s=min(ttl_s, max_ttl_s or ttl_s), max_ttl_s=max_ttl_s, private={"username": user}),
-            act=SideEffect(do=make),
+            lease=NewLease(ttl_s=min(ttl_s, max_ttl_s or ttl_s), max_ttl_s=max_ttl_s, private=dict(private)),
+            act=SideEffect(do=make, lease_private=lambda: private),
         )
 
     def _token(self, ctx: HandlerContext, root: RootConfig, role: Role, kind: str, session: str) -> Response:
@@ -390,9 +394,17 @@ class AwsEngine:
             return
         root = await load_root(view, vault_mode=context.vault_mode)
         found = await self._threads.undo(self._cloud.remove_user, root, name)
+        if not found:
+            await self._check_account(context, root)
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + _CONSISTENT_AFTER_S
         if not found and now < consistent_at and compatibility.retries_aws_user_removal(await view.feature_level()):
             await OBLIGATIONS.save(view, name, user_obligation(name, due=now + AGAIN_S, search_until=consistent_at))
+
+    async def _check_account(self, context: LeaseContext, root: RootConfig) -> None:
+        """Raise FailedPrecondition if the engine's key now belongs to another account than the lease's user."""
+        knows_sts = root.sts_endpoint or not root.iam_endpoint
+        if knows_sts and context.private.get("issuer", root.access_key) != root.access_key:
+            issuing_server.check_absence(context.private, await self._threads.undo(self._cloud.account_id, root))
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
         """Perform the next due key rotation or obligation."""

@@ -17,7 +17,7 @@ from holdfast.core.plugin.helpers.http_json import Server, quoted
 from holdfast.core.plugin.helpers.kubernetes_pod import own_api_server, read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import matches_selector
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.side_effects import Deadline, NothingDone, in_order
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
 
 ROLE, CLUSTER_ROLE = "Role", "ClusterRole"
@@ -123,12 +123,16 @@ class KubernetesClient:
         )
         return tokens[0]
 
-    def remove(self, config: Config, account: Account, until: Deadline) -> None:
-        """Delete the objects created for an account, ignoring missing ones. This also invalidates its tokens."""
+    def remove(self, config: Config, account: Account, until: Deadline) -> bool:
+        """Delete the objects created for an account, which invalidates its tokens. Return whether any was found."""
         server = _server(config)
-        for path, body in _objects(account):
-            name = quoted(body["metadata"]["name"])
-            server.ask("DELETE", f"{path}{name}", until=until, taken=(404,))
+        statuses = []
+
+        def delete(collection: str) -> None:
+            statuses.append(server.ask("DELETE", collection + quoted(account.name), until=until, taken=(404,)).status)
+
+        attempt_all(partial(delete, collection) for collection, _ in _objects(account))
+        return any(status != 404 for status in statuses)
 
 
 def for_revocation(account: Account) -> Account:

@@ -34,7 +34,7 @@ from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_reco
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
-from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
@@ -345,6 +345,7 @@ class KubernetesEngine:
             return {"service_account_token": token.jwt}
 
         private = {"account": msgspec.to_builtins(for_revocation(account))} if account.role else {}
+        private |= issuing_server.lease_data(config.kubernetes_host)
         return Response(
             data={"service_account_name": account.name, "service_account_namespace": namespace},
             lease=NewLease(
@@ -405,7 +406,9 @@ class KubernetesEngine:
         config = await deleted_connections.find_for_revocation(
             context, view, CONFIG, Config, lambda config: config.kubernetes_host
         )
-        await self._threads.undo(self._cluster.remove, _require_usable(config), account)
+        config = _require_usable(config)
+        if not await self._threads.undo(self._cluster.remove, config, account):
+            issuing_server.check_absence(context.private, config.kubernetes_host)
 
 
 def _config_risks(config: Config) -> list[insecure.Risk]:

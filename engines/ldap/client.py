@@ -17,31 +17,50 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.helpers.ldap import connected, translate_failure
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone, attempt_all, in_order
-from holdfast.engines.ldap.ldif import Step
+from holdfast.engines.ldap.ldif import Step, normalize_dn
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotAttempted, Unreachable
 
 _TIMEOUT_S = 10
 """The maximum timeout for one server, which leaves time to try the next URL."""
 
-_ALREADY_DONE = ("noSuchObject", "noSuchAttribute", "attributeOrValueExists")
+_ALREADY_DONE = ("noSuchAttribute", "attributeOrValueExists")
 """The LDAP results that mean that an operation of a revocation has nothing left to change."""
 
 
 class LdapClient:
     """The LDAP operations that the engine uses."""
 
-    def run(self, config: Config, steps: Sequence[Step], until: Deadline, *, undoing: bool = False) -> None:
-        """Apply LDIF operations in order.
-
-        With `undoing`, an operation that has already taken effect is not an error, and a rejected operation does not
-        stop the later ones, which may be those that end the account's access.
-        """
+    def run(self, config: Config, steps: Sequence[Step], until: Deadline) -> None:
+        """Apply LDIF operations in order."""
         with _connected(config, until) as connection:
-            if undoing:
-                attempt_all(partial(_undo, connection, step, until) for step in steps)
-            else:
-                in_order(*(partial(_apply, connection, step, until) for step in steps))
+            in_order(*(partial(_apply, connection, step, until) for step in steps))
+
+    def undo(self, config: Config, steps: Sequence[Step], until: Deadline) -> list[Step]:
+        """Apply the LDIF operations of a revocation, and return those whose entry was not found.
+
+        An operation that has already taken effect is not an error, and a rejected operation does not stop the later
+        ones, which may be those that end the account's access.
+        """
+        missed: list[Step] = []
+        with _connected(config, until) as connection:
+            attempt_all(partial(_undo, connection, step, missed, until) for step in steps)
+        return missed
+
+    def has_entry(self, config: Config, dns: Sequence[str], until: Deadline) -> bool:
+        """Return whether any of these entries exists."""
+        with _connected(config, until) as connection:
+            return any(_matches(connection, dn, "(objectClass=*)", "BASE") for dn in dns)
+
+    def has_namesake(self, config: Config, dn: str, until: Deadline) -> bool:
+        """Return whether an entry with the same first component exists in the domain of a DN, or else below userdn."""
+        from holdfast.core.plugin.helpers.ldap_library import SUBTREE, escape_filter_chars
+
+        first, *parents = normalize_dn(dn).split(",")
+        attribute, _, value = first.partition("=")
+        base = ",".join(parent for parent in parents if parent.startswith("dc=")) or config.userdn
+        with _connected(config, until) as connection:
+            return _matches(connection, base, f"({attribute}={escape_filter_chars(value)})", SUBTREE)
 
     def log_in(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         """Bind as an account, with one attempt. If `dn` is empty, the account is looked up by username."""
@@ -101,13 +120,26 @@ def _apply(connection: Any, step: Step, until: Deadline) -> None:
             connection.modify(step.dn, changes)
 
 
-def _undo(connection: Any, step: Step, until: Deadline) -> None:
+def _matches(connection: Any, base: str, search_filter: str, scope: str) -> bool:
+    try:
+        with _translate_errors():
+            connection.search(base, search_filter, scope, size_limit=1)
+    except _LdapRejected as error:
+        if error.code != "noSuchObject":
+            raise
+        return False
+    return any(entry.get("type") == "searchResEntry" for entry in connection.response or ())
+
+
+def _undo(connection: Any, step: Step, missed: list[Step], until: Deadline) -> None:
     """Apply an operation of a revocation, unless it has already taken effect."""
     try:
         _apply(connection, step, until)
     except _LdapRejected as error:
-        if len(parts := _split(step)) > 1:  # a modification is atomic, so one rejected change has prevented the others
-            attempt_all(partial(_undo, connection, part, until) for part in parts)
+        if error.code == "noSuchObject":
+            missed.append(step)
+        elif len(parts := _split(step)) > 1:  # a modification is atomic, so one rejected change prevents the others
+            attempt_all(partial(_undo, connection, part, missed, until) for part in parts)
         elif error.code not in _ALREADY_DONE and not (
             error.code == "unwillingToPerform" and _is_removed(connection, step)
         ):

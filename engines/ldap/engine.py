@@ -26,6 +26,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     deleted_connections,
+    obligations,
 )
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
@@ -56,7 +57,7 @@ from holdfast.core.plugin.presentation import (
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
-from holdfast.engines.ldap import ldif
+from holdfast.engines.ldap import ldif, revocation
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.library import Libraries
 from holdfast.engines.ldap.records import (
@@ -67,7 +68,6 @@ from holdfast.engines.ldap.records import (
     STATIC,
     Config,
     Role,
-    config_for_revocation,
     load_config,
     new_password,
 )
@@ -138,7 +138,10 @@ class LdapEngine:
         self.external_state = ExternalState(
             rotated=(root, self._static.rotated_records), find_server=_find_server, lease_folders=(LENT,)
         )
+        self._revoker = revocation.AccountRevoker(self._directory, self._threads)
+        self.removals = self._revoker.removals
         self.attention = (
+            *self.removals.attention(),
             self._static.attention,
             self._root.attention(CONFIG),
             check_trusted(f"{CONFIG}/{ROOT}", Config, lambda config: config.certificate, CONFIG),
@@ -310,10 +313,10 @@ class LdapEngine:
             rollback = steps(role.rollback_ldif, "rollback_ldif", expires_at) if role.rollback_ldif else ()
             await self._threads(_create_account, self._directory, config, creation, rollback, context.until)
 
-        removal = [msgspec.to_builtins(step) for step in steps(role.deletion_ldif, "deletion_ldif", ctx.now)]
+        removal = steps(role.deletion_ldif, "deletion_ldif", ctx.now)
         ttl_s, max_ttl_s = config.lease_ttls(role.default_ttl, role.max_ttl)
         dns = [step.dn for step in steps(role.creation_ldif, "creation_ldif", ctx.now) if step.how == "add"]
-        private = {"steps": removal} | await deleted_connections.lease_data(view)
+        private = revocation.lease_data(config, dns, removal) | await deleted_connections.lease_data(view)
         return Response(
             data={"username": name, "password": password, "distinguished_names": dns},
             lease=NewLease(ttl_s=ttl_s, max_ttl_s=max_ttl_s, private=private),
@@ -344,12 +347,11 @@ class LdapEngine:
         if "lent" in context.private:
             await self._libraries.revoke(context, view)
             return
-        steps = msgspec.convert(context.private["steps"], tuple[ldif.Step, ...])
-        await self._threads.undo(_delete_account, self._directory, await config_for_revocation(context, view), steps)
+        await self._revoker.revoke(context, view)
 
     async def periodic(self, context: PeriodicContext, view: StorageView) -> bool:
-        """Perform the next due rotation of a static role's password or the root password."""
-        steps = {STATIC: self._static.run_step, CONFIG: self._root.run_step}
+        """Perform the next due password rotation or obligation."""
+        steps = {STATIC: self._static.run_step, CONFIG: self._root.run_step, obligations.FOLDER: self.removals.run_step}
         return await do_first_due(context, view, steps) or await self._static.expedite(context, view)
 
 
@@ -367,12 +369,8 @@ def _create_account(
     except HoldfastError:
         if back:
             with contextlib.suppress(HoldfastError, NothingDone):
-                _delete_account(directory, config, back, until)
+                directory.undo(config, back, until)
         raise
-
-
-def _delete_account(directory: LdapClient, config: Config, steps: Sequence[ldif.Step], until: Deadline) -> None:
-    directory.run(config, steps, until, undoing=True)
 
 
 def _template_data(

@@ -72,9 +72,9 @@ class RabbitmqClient:
             ),
         )
 
-    def remove_user(self, connection: Connection, name: str, until: Deadline) -> None:
-        """Delete a user, if it exists. RabbitMQ also closes the user's connections."""
-        _server(connection).ask("DELETE", f"/api/users{quoted(name)}", until=until, taken=(404,))
+    def remove_user(self, connection: Connection, name: str, until: Deadline) -> bool:
+        """Delete a user, and return whether it was found. RabbitMQ also closes the user's connections."""
+        return _server(connection).ask("DELETE", f"/api/users{quoted(name)}", until=until, taken=(404,)).status != 404
 
 
 def _server(connection: Connection) -> Server:

@@ -35,7 +35,7 @@ from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
-from holdfast.core.plugin.helpers.credentials import usernames
+from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
@@ -264,9 +264,10 @@ class RabbitmqEngine:
         async def make(context: SideEffectContext) -> None:
             await self._threads(self._broker.make_user, connection, role, user, password, context.until)
 
+        private = {"username": user} | issuing_server.lease_data(connection.connection_uri)
         return Response(
             data={"username": user, "password": password},
-            lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private={"username": user}),
+            lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private=private),
             act=SideEffect(do=make),
         )
 
@@ -284,7 +285,8 @@ class RabbitmqEngine:
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Delete the lease's user, if it exists."""
         connection = await _connection(view)
-        await self._threads.undo(self._broker.remove_user, connection, context.private["username"])
+        if not await self._threads.undo(self._broker.remove_user, connection, context.private["username"]):
+            issuing_server.check_absence(context.private, connection.connection_uri)
 
 
 def _risks(connection: Connection) -> list[insecure.Risk]:

@@ -20,8 +20,10 @@ class FakeCluster(KubernetesClient):
         self.accounts |= {account.name} if account.role else set()
         return Token(f"token of {account.name}", ttl_s)
 
-    def remove(self, config: Config, account: Account, until: Deadline) -> None:
+    def remove(self, config: Config, account: Account, until: Deadline) -> bool:
+        found = account.name in self.accounts
         self.accounts.discard(account.name)
+        return found
 
 
 FAKE = FakeCluster()

@@ -31,9 +31,13 @@ class FakeDirectory(LdapClient):
     def __init__(self) -> None:
         self.entries: set[str] = set()
 
-    def run(self, config: Config, steps: Sequence[Step], until: Deadline, *, undoing: bool = False) -> None:
+    def run(self, config: Config, steps: Sequence[Step], until: Deadline) -> None:
         for step in steps:
             (self.entries.discard if step.how == "delete" else self.entries.add)(step.dn)
+
+    def undo(self, config: Config, steps: Sequence[Step], until: Deadline) -> list[Step]:
+        self.run(config, steps, until)
+        return []
 
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         if username == "nobody":

@@ -18,8 +18,10 @@ class FakeBroker(RabbitmqClient):
     def make_user(self, connection: Connection, role: Role, name: str, password: str, until: Deadline) -> None:
         self.users.add(name)
 
-    def remove_user(self, connection: Connection, name: str, until: Deadline) -> None:
+    def remove_user(self, connection: Connection, name: str, until: Deadline) -> bool:
+        found = name in self.users
         self.users.discard(name)
+        return found
 
 
 FAKE = FakeBroker()

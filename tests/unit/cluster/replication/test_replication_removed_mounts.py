@@ -22,7 +22,8 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, NewLease, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.pending_deletions import PendingDeletions
+from holdfast.core.plugin.obligations import Obligation, ObligationStore
+from holdfast.core.plugin.removals import Removal, Removals
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
 from holdfast.proto.errors import FailedPrecondition
@@ -336,20 +337,26 @@ async def test_attention_names_the_clusters_that_it_does_not_cover() -> None:
 
 
 class QueueEngine(UsersEngine):
-    """Treats each of its records as the queued deletion of a user."""
+    """Has one user, which an obligation deletes."""
 
     revokes_in_view = True
 
     def __init__(self) -> None:
         self.users = 1
-        self.pending_deletions = PendingDeletions(find=self._find, finish=self._finish)
+        self.is_down = False
+        self.removals = Removals(store=ObligationStore("users"), config_path="config", remove=self._remove)
 
-    async def _find(self, view: StorageView) -> dict[str, str]:
-        return dict.fromkeys(await view.list(""), "a user")
+    def paths(self) -> list[PathSpec]:
+        return [PathSpec("config", {Operation.UPDATE: OperationSpec(self._queue, "Queue.")}, "Queues a deletion.")]
 
-    async def _finish(self, _context: Any, view: StorageView, name: str) -> None:
+    async def _queue(self, _ctx: Any, view: StorageView) -> Response:
+        await self.removals.store.save(view, "amy", Obligation(description="amy", target={}, account="amy", due=0))
+        return Response()
+
+    async def _remove(self, _removal: Removal, _view: StorageView) -> None:
+        if self.is_down:
+            raise FailedPrecondition("the server is down")
         self.users = 0
-        view.delete(name)
 
 
 @pytest.mark.parametrize("is_caught_up", [True, False])

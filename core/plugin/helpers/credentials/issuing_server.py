@@ -1,0 +1,32 @@
+"""Remembers in a lease which server has its credential, because any other server would not find it either."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import Any
+
+from holdfast.core.plugin.error_kinds import EXPLAINED
+from holdfast.proto.errors import FailedPrecondition
+
+_KEY = "servers"
+
+
+def lease_data(*addresses: str) -> dict[str, Any]:
+    """Return what a new lease must have in its private data. addresses: those of equivalent servers."""
+    return {_KEY: sorted(map(_digest, addresses))}
+
+
+def check_absence(private: Mapping[str, Any], *addresses: str) -> None:
+    """Raise FailedPrecondition if a credential that these servers do not find was created elsewhere."""
+    if _KEY in private and set(private[_KEY]).isdisjoint(map(_digest, addresses)):
+        raise FailedPrecondition(
+            "the credential was not found, but the mount now uses another server or account than the one that has it:"
+            " configure that again, or delete the credential there and force the revocation",
+            details=EXPLAINED,
+        )
+
+
+def _digest(address: str) -> str:
+    """An address may contain a password."""
+    return hashlib.sha256(address.strip().rstrip("/").lower().encode()).hexdigest()[:16]

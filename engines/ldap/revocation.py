@@ -1,0 +1,104 @@
+"""Revokes dynamic accounts. An entry that is not found counts as deleted only if it is the one that was created."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from holdfast.core.plugin import StorageView, left_in_place
+from holdfast.core.plugin.error_kinds import EXPLAINED
+from holdfast.core.plugin.helpers import compatibility
+from holdfast.core.plugin.helpers.credentials import issuing_server
+from holdfast.core.plugin.helpers.due_index import AGAIN_S
+from holdfast.core.plugin.leasing import LeaseContext
+from holdfast.core.plugin.obligations import Obligation, ObligationStore
+from holdfast.core.plugin.records import find
+from holdfast.core.plugin.removals import Removal, Removals
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, Threads
+from holdfast.engines.ldap.client import LdapClient
+from holdfast.engines.ldap.ldif import Step, normalize_dn
+from holdfast.engines.ldap.records import CONFIG, ROOT, Config, config_for_revocation
+from holdfast.proto.errors import FailedPrecondition
+
+REPLICATED_AFTER_S = 600
+"""The age in seconds after which every server of a directory is assumed to have an entry."""
+
+
+def lease_data(config: Config, created: Sequence[str], deletion: Sequence[Step]) -> dict[str, Any]:
+    """Return what a new lease must have in its private data. created: the DNs that are added."""
+    steps = [msgspec.to_builtins(step) for step in deletion]
+    return {"steps": steps, "created": list(created)} | issuing_server.lease_data(*config.url.split(","))
+
+
+class AccountRevoker:
+    """Applies a lease's `deletion_ldif`, and checks the result."""
+
+    def __init__(self, directory: LdapClient, threads: Threads) -> None:
+        self._directory = directory
+        self._threads = threads
+        self.removals = Removals(store=ObligationStore("ldap"), config_path=CONFIG, remove=self._repeat)
+
+    async def revoke(self, context: LeaseContext, view: StorageView) -> None:
+        """Revoke a lease. If a replica may not have its new account yet, an obligation repeats that."""
+        config = await config_for_revocation(context, view)
+        missed = await self._threads.undo(self._delete, config, context.private)
+        created = context.private.get("created", ())
+        deleted = {normalize_dn(step.dn) for step in _steps(context.private) if step.how == "delete"}
+        if not deleted.issuperset(map(normalize_dn, created)):
+            await left_in_place.note_in_mount(view, f"the entries of {context.path} that deletion_ldif does not delete")
+        now = context.now.timestamp()
+        replicated_at = context.issued.timestamp() + REPLICATED_AFTER_S
+        may_appear = missed and now < replicated_at and ("," in config.url or config.schema == "ad")
+        if may_appear and compatibility.reads_obligations(await view.feature_level()):
+            obligation = Obligation(
+                description=f"the entry {missed[0]}",
+                target=dict(context.private),
+                account=missed[0],
+                due=now + AGAIN_S,
+                search_until=replicated_at,
+            )
+            await self.removals.store.save(view, hashlib.sha256(context.lease_id.encode()).hexdigest(), obligation)
+
+    async def _repeat(self, removal: Removal, view: StorageView) -> None:
+        config = await find(view, f"{CONFIG}/{ROOT}", Config)
+        if config is None:
+            removal.left_in_place = f"{removal.obligation.description}, if another server of the directory has it"
+            return
+        until = Deadline(SIDE_EFFECT_S / 2)
+        removal.was_found = not await self._threads(self._delete, config, removal.obligation.target, until)
+
+    def _delete(self, config: Config, private: Mapping[str, Any], until: Deadline) -> list[str]:
+        """Return the DNs that were created and not found."""
+        missed = self._directory.undo(config, _steps(private), until)
+        if not missed:
+            return []
+        if self._has_missed_account(config, private, missed, until):
+            raise FailedPrecondition(
+                "the account still exists, because deletion_ldif names another entry than creation_ldif added: delete"
+                " the account in the directory, and correct the role",
+                details=EXPLAINED,
+            )
+        missed_dns = {normalize_dn(step.dn) for step in missed}
+        absent = [dn for dn in private.get("created", ()) if normalize_dn(dn) in missed_dns]
+        if absent:
+            issuing_server.check_absence(private, *config.url.split(","))
+        return absent
+
+    def _has_missed_account(
+        self, config: Config, private: Mapping[str, Any], missed: Sequence[Step], until: Deadline
+    ) -> bool:
+        """Return whether an operation was meant for a created entry that still exists."""
+        missed_deletions = [step.dn for step in missed if step.how == "delete"]
+        if "created" not in private:  # an imported lease, or one of release 0.6.0
+            return any(self._directory.has_namesake(config, dn, until) for dn in missed_deletions)
+        created = {normalize_dn(dn): dn for dn in private["created"]}
+        deletes_another = any(normalize_dn(dn) not in created for dn in missed_deletions)
+        names_none = created.keys().isdisjoint(normalize_dn(step.dn) for step in _steps(private))
+        return (deletes_another or names_none) and self._directory.has_entry(config, list(created.values()), until)
+
+
+def _steps(private: Mapping[str, Any]) -> Sequence[Step]:
+    return msgspec.convert(private["steps"], tuple[Step, ...])
