@@ -37,9 +37,10 @@ from holdfast.core.plugin.presentation import UNCONFIRMED, Format
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.cleanup import Cleanup
-from holdfast.engines.gcp.client import DEFAULT_SCOPES, ApiContext, GoogleClient, UnknownAccount
+from holdfast.engines.gcp.client import DEFAULT_SCOPES, GoogleClient, UnknownAccount
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
-from holdfast.engines.gcp.keys import certificate, email_of, fingerprint, is_rsa_key, project_of
+from holdfast.engines.gcp.key_creation import AccountKey, KeySource
+from holdfast.engines.gcp.keys import email_of, fingerprint, is_rsa_key, project_of
 from holdfast.engines.gcp.obligations import (
     OBLIGATIONS,
     schedule_deletion,
@@ -210,6 +211,7 @@ class Accounts(Folder[Account]):
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update an account. Changing a roleset's bindings replaces its service account."""
         parameters = {key: value for key, value in ctx.data.items() if value is not None}
+        bindings.require_level(parameters.get("bindings", ""), await view.feature_level())
         email = parameters.pop("service_account_email", "")
         before = await self.find(ctx, view)
         if before is None:
@@ -234,6 +236,7 @@ class Accounts(Folder[Account]):
     async def import_account(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store an account from a Vault snapshot, whose service account, bindings and key already exist."""
         account = Account(**{key: value for key, value in ctx.data.items() if value is not None})
+        bindings.require_level(account.bindings, await view.feature_level())
         needs_key = account.secret_type == TOKEN or bool(account.private_key)
         if needs_key and not await ctx.compute(is_rsa_key, account.private_key):
             raise InvalidArgument("private_key must be an RSA key in PEM", field="private_key")
@@ -304,13 +307,15 @@ class Accounts(Folder[Account]):
         await schedule_deletion(view, intent, deletion, deletion.writing_until)
         if self.path == STATIC:
             await legacy_markers.mark_gcp_account_write(view, intent)
-        key_id, is_propagating = "", False
+        source = KeySource(self._google, auth, await view.feature_level())
+        key = AccountKey()
+        is_propagating = False
 
         async def do(context: SideEffectContext) -> None:
-            nonlocal key_id, is_propagating
+            nonlocal key, is_propagating
             roles = {} if key_only else bindings.read(after.bindings)
             try:
-                key_id = await self._threads(self._make, auth, after, account_id, roles, context.until)
+                key = await self._threads(self._make, source, after, account_id, roles, context.until)
             except (NothingDone, UnknownAccount) as failure:
                 error = failure.error if isinstance(failure, NothingDone) else failure
                 if not needs_account or not isinstance(error, UnknownAccount):
@@ -322,7 +327,7 @@ class Accounts(Folder[Account]):
             if await self.find(ctx, view) != before:
                 raise FailedPrecondition("the account was changed concurrently: read it, then retry")
             await OBLIGATIONS.cancel(view, intent)
-            self.save(ctx, view, msgspec.structs.replace(after, private_key_id=key_id))
+            self.save(ctx, view, msgspec.structs.replace(after, private_key=key.private_key, private_key_id=key.id))
             if before is not None:
                 replaced = _without(self._deletion(ctx, before, key_only=key_only), after)
                 await schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
@@ -338,9 +343,11 @@ class Accounts(Folder[Account]):
         return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
 
     def _make(
-        self, api_context: ApiContext, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline
-    ) -> str:
-        steps, key_ids = list[Callable[[], Any]](), list[str]()
+        self, source: KeySource, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline
+    ) -> AccountKey:
+        api_context = source.api_context
+        steps = list[Callable[[], Any]]()
+        keys = list[AccountKey]()
         if account_id:
             steps.append(
                 partial(self._google.make_account, api_context, account.project, account_id, "Holdfast", until)
@@ -348,10 +355,10 @@ class Accounts(Folder[Account]):
         if roles:
             steps.append(partial(self._google.bind, api_context, account.email, roles, until))
         if account.private_key:
-            public = certificate(account.private_key, api_context.now, api_context.now + _TOKEN_KEY_LIFETIME)
-            steps.append(lambda: key_ids.append(self._google.add_key(api_context, account.email, public, until)))
+            not_after = api_context.now + _TOKEN_KEY_LIFETIME
+            steps.append(lambda: keys.append(source.add(account.email, account.private_key, not_after, until)))
         in_order(*steps)
-        return key_ids[0] if key_ids else ""
+        return keys[0] if keys else AccountKey()
 
 
 def _without(deletion: PendingDeletion, remaining: Account | None) -> PendingDeletion:

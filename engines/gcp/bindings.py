@@ -8,66 +8,17 @@ resource "//cloudresourcemanager.googleapis.com/projects/shop" {
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from holdfast.common.hcl import Body, HclError, parse, plain, reject
-from holdfast.core.plugin import Text
-from holdfast.core.plugin.helpers.http_json import quoted
+from holdfast.core.plugin import FeatureLevel, Text
 from holdfast.core.plugin.presentation import Format
+from holdfast.engines.gcp.resources import basic_endpoint, policy_endpoint
 from holdfast.proto.errors import InvalidArgument
 
 Bindings = dict[str, list[str]]
-
-_RESOURCE_TYPES = (
-    (r"(projects|folders|organizations)/[^/]+", "cloudresourcemanager", "v3", "POST"),
-    (r"projects/[^/]+/serviceAccounts/[^/]+", "iam", "v1", "POST"),
-    (r"projects/[^/]+/(topics|subscriptions|snapshots|schemas)/[^/]+", "pubsub", "v1", "GET"),
-    (r"projects/[^/]+/(locations/[^/]+/)?secrets/[^/]+", "secretmanager", "v1", "GET"),
-    (r"projects/[^/]+/locations/[^/]+/keyRings/[^/]+(/cryptoKeys/[^/]+)?", "cloudkms", "v1", "GET"),
-)
-"""For each supported resource type: its name pattern, service, API version and the HTTP method of getIamPolicy."""
-
-_BUCKET = re.compile(r"(?:b|buckets)/([^/]+)")
-
-
-@dataclass(frozen=True)
-class PolicyEndpoint:
-    """The API endpoint of a resource's IAM policy.
-
-    read: the method, path and body that read the policy.
-    write: the method and path that write it.
-    wrapped: whether the request body is {"policy": ...} instead of the bare policy.
-    """
-
-    service: str
-    read: tuple[str, str, Any]
-    write: tuple[str, str]
-    wrapped: bool = True
-
-
-def policy_endpoint(resource: str) -> PolicyEndpoint | None:
-    """Return the policy endpoint for a full or relative resource name, or None for an unsupported resource type.
-
-    Policy version 3 is requested because earlier versions omit binding conditions, which a write would then lose.
-    """
-    path = re.sub(r"^(https:)?//[^/]+/(storage/v1/)?", "", resource).strip("/")
-    for pattern, service, version, method in _RESOURCE_TYPES:
-        if re.fullmatch(pattern, path):
-            base = f"/{version}{quoted(*path.split('/'))}"
-            if service == "cloudresourcemanager":
-                query_and_body: tuple[str, Any] = "", {"options": {"requestedPolicyVersion": 3}}
-            else:
-                query_and_body = "?options.requestedPolicyVersion=3", {} if method == "POST" else None
-            read = (method, f"{base}:getIamPolicy{query_and_body[0]}", query_and_body[1])
-            return PolicyEndpoint(service, read, ("POST", f"{base}:setIamPolicy"))
-    if bucket := _BUCKET.fullmatch(path):
-        base = f"/storage/v1/b{quoted(bucket[1])}/iam"
-        read = ("GET", f"{base}?optionsRequestedPolicyVersion=3", None)
-        return PolicyEndpoint("storage", read, ("PUT", base), wrapped=False)
-    return None
 
 
 def read(text: str) -> Bindings:
@@ -78,7 +29,7 @@ def read(text: str) -> Bindings:
         if item.key != "resource" or len(item.labels) != 1 or not isinstance(body, Body):
             reject(item.at, 'expected resource "..." { roles = [...] }')
         if policy_endpoint(item.labels[0]) is None:
-            reject(item.at, "this type of resource is not supported: see the documentation of the GCP engine")
+            reject(item.at, "this type of resource is unknown or ambiguous: use //SERVICE.googleapis.com/NAME")
         lists = [member.value.value for member in body.items if member.key == "roles"]
         roles = (
             [role.value for role_list in lists for role in role_list]
@@ -91,6 +42,13 @@ def read(text: str) -> Bindings:
             reject(item.at, "* is not a wildcard here: name each resource and each role")
         bindings.setdefault(item.labels[0], []).extend(roles)
     return bindings
+
+
+def require_level(text: str, level: FeatureLevel) -> None:
+    """Raise FailedPrecondition if a node of the cluster might be unable to remove one of the bindings."""
+    for resource in read(text):
+        if basic_endpoint(resource) is None:
+            level.require(FeatureLevel.V0_7, f"a binding on {resource}")
 
 
 def subtract(text: str, other: str) -> str:
@@ -110,7 +68,7 @@ def subtract(text: str, other: str) -> str:
 def _policy_of(resource: str) -> str:
     """Return a canonical identifier that is the same for all names of a resource."""
     endpoint = policy_endpoint(resource)
-    return endpoint.write[1] if endpoint else resource
+    return endpoint.identity if endpoint else resource
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -28,6 +28,7 @@ from holdfast.core.plugin.side_effects import (
 )
 from holdfast.engines.gcp import bindings, prior_grants
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
+from holdfast.engines.gcp.key_creation import check_no_lost_key
 from holdfast.engines.gcp.keys import fingerprint
 from holdfast.engines.gcp.obligations import (
     OBLIGATIONS,
@@ -146,6 +147,8 @@ class Cleanup:
             partial(bind, bindings.read(retained), until),
         )
         await self._threads(attempt_all, steps)
+        if identity not in self._confirmed.copy():
+            await check_no_lost_key(self._google, self._threads, api_context, view, deletion)
         if revoked != unused:
             raise RemovalWaits("a write of a static account may still need these roles: wait a minute")
 

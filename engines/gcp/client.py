@@ -5,6 +5,7 @@ Every call blocks, checks its deadline immediately before sending, and raises No
 
 from __future__ import annotations
 
+import re
 import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Container, Mapping
@@ -19,9 +20,19 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.http_json import JsonResponse, RequestRejected, Server, quoted
+from holdfast.core.plugin.helpers.provider_errors import describe_error
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.gcp import bindings
-from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials, certificate_fingerprint, grant, project_of
+from holdfast.engines.gcp.keys import (
+    JSON_FILE,
+    NODE_IDENTITY,
+    Credentials,
+    certificate_fingerprint,
+    grant,
+    is_rsa_key,
+    project_of,
+)
+from holdfast.engines.gcp.resources import PolicyEndpoint, policy_endpoint
 from holdfast.proto.errors import FailedPrecondition, Rejected, Unavailable
 
 DEFAULT_SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
@@ -47,6 +58,10 @@ class UnknownAccount(FailedPrecondition):
         )
 
 
+class UploadForbidden(FailedPrecondition):
+    """An organization policy forbids uploading keys."""
+
+
 class ApiContext(msgspec.Struct, frozen=True, kw_only=True):
     """The credentials and endpoint of a call. `endpoint` contains {service}; `now` is when the operation began."""
 
@@ -66,7 +81,7 @@ class GoogleClient:
     ) -> Mapping[str, Any]:
         """Request an OAuth token for the credentials. The response has `access_token` and `expires_in` (seconds)."""
         body = urlencode(grant(credentials, scopes, now))
-        server = Server(_NAME, credentials.token_uri)
+        server = Server(_NAME, credentials.token_uri, quotes_reasons=True)
         response = server.ask("POST", "", body, until=until, content_type="application/x-www-form-urlencoded").data
         if not isinstance(response, dict) or not isinstance(response.get("access_token"), str):
             raise Rejected("Google Cloud returned no access token: check token_uri in the credentials")
@@ -111,7 +126,7 @@ class GoogleClient:
         member = f"serviceAccount:{email}"
         steps = []
         for resource, names in roles.items():
-            endpoint = bindings.policy_endpoint(resource)
+            endpoint = policy_endpoint(resource)
             assert endpoint is not None, "see `bindings.read`"
             steps.append(partial(self._bind, api_context, endpoint, member, names, until, given))
         if given:
@@ -122,7 +137,7 @@ class GoogleClient:
     def _bind(
         self,
         api_context: ApiContext,
-        endpoint: bindings.PolicyEndpoint,
+        endpoint: PolicyEndpoint,
         member: str,
         names: list[str],
         until: Deadline,
@@ -131,11 +146,13 @@ class GoogleClient:
         request = self._service(api_context, endpoint.service, until)
         for _ in range(_CONFLICT_ATTEMPTS):
             response = request(*endpoint.read, taken=() if given else (404,))
-            policy = bindings.update_policy(response.data or {}, member, names, given=given)
+            policy = bindings.update_policy(endpoint.decode(response.data), member, names, given=given)
             if policy is None or response.status == 404:
                 return
             method, path = endpoint.write
-            response = request(method, path, {"policy": policy} if endpoint.wrapped else policy, taken=(400, 409, 412))
+            response = request(
+                method, path, endpoint.encode(policy), headers=endpoint.preconditions(policy), taken=(400, 409, 412)
+            )
             if response.status == 200:
                 return
             if response.status == 400:
@@ -145,15 +162,45 @@ class GoogleClient:
     def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         """Upload a public key to a service account and return the key id."""
         data = b64encode(certificate.public_bytes(Encoding.PEM)).decode()
+        key = self._post_key(api_context, f"{_account_path(email)}/keys:upload", {"publicKeyData": data}, until)
+        return _key_id(key)
+
+    def create_key(
+        self, api_context: ApiContext, email: str, algorithm: str, until: Deadline
+    ) -> tuple[Credentials, str | None]:
+        """Let Google create a key. Return it, and when it expires."""
+        body = {"keyAlgorithm": algorithm, "privateKeyType": JSON_FILE}
+        key = self._post_key(api_context, f"{_account_path(email)}/keys", body, until)
+        try:
+            credentials = msgspec.json.decode(b64decode(key["privateKeyData"]), type=Credentials)
+        except (KeyError, TypeError, ValueError, msgspec.DecodeError):
+            credentials = None
+        if credentials is None or not is_rsa_key(credentials.private_key):
+            raise Rejected("Google Cloud returned no usable key: check endpoint in config")
+        return msgspec.structs.replace(credentials, private_key_id=_key_id(key)), key.get("validBeforeTime")
+
+    def _post_key(self, api_context: ApiContext, path: str, body: Mapping[str, str], until: Deadline) -> Any:
         request = self._service(api_context, "iam", until)
 
-        def upload() -> JsonResponse:
-            response = request("POST", f"{_account_path(email)}/keys:upload", {"publicKeyData": data}, taken=(404,))
+        def send() -> Any:
+            response = request("POST", path, body, taken=(400, 404))
             if response.status == 404:
                 raise NothingDone(UnknownAccount(404))
-            return response
+            if response.status == 400:
+                raise NothingDone(_key_error(response.data))
+            return response.data
 
-        return str(_retry_until_propagated(until, upload).data["name"]).rpartition("/")[2]
+        return _retry_until_propagated(until, send)
+
+    def created_keys(self, api_context: ApiContext, email: str, until: Deadline) -> Mapping[str, float]:
+        """Return the Unix time at which Google created each of an account's downloadable keys, by key id."""
+        request = self._service(api_context, "iam", until)
+        listing = request("GET", f"{_account_path(email)}/keys?keyTypes=USER_MANAGED", taken=(404,)).data or {}
+        return {
+            _key_id(key): datetime.fromisoformat(key["validAfterTime"]).timestamp()
+            for key in listing.get("keys") or ()
+            if key.get("keyOrigin") == "GOOGLE_PROVIDED"
+        }
 
     def remove_key(self, api_context: ApiContext, email: str, public: str, key_id: str, until: Deadline) -> bool:
         """Delete a service account's key, and return whether it was found.
@@ -179,7 +226,10 @@ class GoogleClient:
         else:
             token = self.access_token(api_context.credentials, DEFAULT_SCOPES, api_context.now, until)["access_token"]
         server = Server(
-            _NAME, api_context.endpoint.replace("{service}", service), headers={"Authorization": f"Bearer {token}"}
+            _NAME,
+            api_context.endpoint.replace("{service}", service),
+            headers={"Authorization": f"Bearer {token}"},
+            quotes_reasons=True,
         )
         return partial(server.ask, until=until)
 
@@ -198,13 +248,27 @@ def _account_path(email: str) -> str:
     return f"/v1/projects{quoted(project_of(email) or '-')}/serviceAccounts{quoted(email)}"
 
 
+def _key_id(key: Mapping[str, Any]) -> str:
+    return str(key["name"]).rpartition("/")[2]
+
+
+def _key_error(body: Any) -> FailedPrecondition:
+    """Classify status 400 for a new key. Only the text or the constraint's name shows that uploads are forbidden."""
+    problem = f"Google Cloud rejected the new key ({describe_error(400, body)})"
+    if re.search(r"(?i)key ?upload", str(body)):
+        return UploadForbidden(f"{problem}: allow uploads, or raise the feature level so that Google creates the key")
+    return FailedPrecondition(f"{problem}: check the organization's policies, and the limit of ten keys per account")
+
+
 def _policy_error(body: Any, member: str) -> FailedPrecondition:
     """Classify status 400 of a policy write, which Google returns for an unknown account and for an invalid role."""
     error = body.get("error") if isinstance(body, dict) else None
     message = str(error.get("message", "")) if isinstance(error, dict) else ""
     if not message or member.partition(":")[2] in message:
         return UnknownAccount(400)
-    return FailedPrecondition("Google Cloud rejected the IAM policy (HTTP status 400): check the roles in bindings")
+    return FailedPrecondition(
+        f"Google Cloud rejected the IAM policy ({describe_error(400, body)}): check the roles in bindings"
+    )
 
 
 def _retry_until_propagated(until: Deadline, send: Callable[[], T], statuses: Container[int] = ()) -> T:

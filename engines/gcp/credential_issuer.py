@@ -20,11 +20,13 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import GoogleClient
+from holdfast.engines.gcp.key_creation import AccountKey, KeySource
 from holdfast.engines.gcp.keys import (
     JSON_FILE,
     KEY_BITS,
@@ -116,7 +118,9 @@ class CredentialIssuer:
                 account.ttl,
                 context.until,
             )
-            return _token(ctx, response["accessToken"], account.ttl)
+            return _token(
+                ctx, response["accessToken"], limit_lifetime(account.ttl, response.get("expireTime"), ctx.now)
+            )
 
         return Response(data={}, act=SideEffect(do=do))
 
@@ -132,27 +136,28 @@ class CredentialIssuer:
         max_ttl_s = config.max_ttl or ctx.mount_max_ttl_s or ctx.longest_ttl_s
         expires = ctx.now + timedelta(seconds=max_ttl_s, hours=1)
 
-        public, key_id = fingerprint(private_key), ""
+        public = fingerprint(private_key)  # identifies the lease's key, even if Google creates another in its place
+        source = KeySource(self._google, auth, await view.feature_level(), algorithm)
+        key = AccountKey()
 
-        def upload(until: Deadline) -> str:
-            nonlocal key_id
+        def add_key(until: Deadline) -> str:
+            nonlocal key
             client_id = self._google.client_id(auth, account.email, until) if kind == JSON_FILE else ""
-            uploaded = certificate(private_key, ctx.now, expires)
-            key_id = self._google.add_key(auth, account.email, uploaded, until)
+            key = source.add(account.email, private_key, expires, until)
             credentials = Credentials(
                 client_email=account.email,
-                private_key=private_key,
-                private_key_id=key_id,
+                private_key=key.private_key,
+                private_key_id=key.id,
                 token_uri=config.credentials.token_uri,
                 project_id=project_of(account.email) or config.credentials.project_id,
             )
-            return key_file(kind, credentials, client_id, uploaded)
+            return key_file(kind, credentials, client_id, certificate(key.private_key, ctx.now, expires))
 
         async def do(context: SideEffectContext) -> Mapping[str, Any]:
-            return {"private_key_data": await self._threads(upload, context.until)}
+            return {"private_key_data": await self._threads(add_key, context.until)}
 
         async def record(view: StorageView) -> None:
-            view.put(f"{KEY_IDS}/{public}", key_id.encode())
+            view.put(f"{KEY_IDS}/{public}", key.id.encode())
 
         return Response(
             data={"key_algorithm": algorithm, "key_type": kind},
@@ -162,7 +167,7 @@ class CredentialIssuer:
                 max_ttl_s=config.max_ttl,
                 private={"email": account.email, "public": public, "bindings": _digest(account.bindings)},
             ),
-            act=SideEffect(do=do, record=record),
+            act=SideEffect(do=do, record=record, lifetime_s=lambda: limit_lifetime(max_ttl_s, key.expiry, ctx.now)),
         )
 
     async def renew(self, context: LeaseContext, view: StorageView) -> NewLease:
@@ -185,7 +190,8 @@ class CredentialIssuer:
         found = await self._threads.undo(self._google.remove_key, auth, email, public, key_id)
         view.delete(f"{KEY_IDS}/{public}")
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
-        if not found and now < consistent_at and not await _is_former_roleset_account(view, context.path, email):
+        may_exist = now < consistent_at or not key_id
+        if not found and may_exist and not await _is_former_roleset_account(view, context.path, email):
             deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=consistent_at)
             await schedule_deletion(view, f"key-{public}", deletion, now)
 

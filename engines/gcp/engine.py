@@ -39,13 +39,14 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import ROTATION_FIELDS, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.removals import Removals
-from holdfast.core.plugin.side_effects import LATE_S, Deadline, SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import LATE_S, SideEffectContext, Threads
 from holdfast.engines.gcp.accounts import Accounts
 from holdfast.engines.gcp.cleanup import Cleanup
-from holdfast.engines.gcp.client import ENDPOINT, ApiContext, GoogleClient
+from holdfast.engines.gcp.client import ENDPOINT, GoogleClient
 from holdfast.engines.gcp.credential_issuer import IMPORTED_LEASE, CredentialIssuer, import_key
 from holdfast.engines.gcp.external_state import EXTERNAL_STATE
-from holdfast.engines.gcp.keys import certificate, fingerprint, is_rsa_key, new_key, read_credentials
+from holdfast.engines.gcp.key_creation import AccountKey, KeySource
+from holdfast.engines.gcp.keys import fingerprint, is_rsa_key, new_key, read_credentials
 from holdfast.engines.gcp.obligations import (
     OBLIGATIONS,
     describe_in_use,
@@ -258,17 +259,18 @@ class GcpEngine:
             ),
             now + LATE_S,
         )
-        key_id = ""
+        source = KeySource(self._google, auth, await view.feature_level())
+        key = AccountKey()
 
         async def do(context: SideEffectContext) -> None:
-            nonlocal key_id
-            key_id = await self._threads(self._add_key, auth, email, private_key, context.until)
+            nonlocal key
+            key = await self._threads(source.add, email, private_key, ctx.now + _ROOT_KEY_LIFETIME, context.until)
 
         async def record(view: StorageView) -> None:
             old, stored = config.credentials, await find(view, CONFIG, Config)
             if stored is None or stored.credentials != old:
                 raise FailedPrecondition("the credentials were changed during the rotation, and that change was kept")
-            changed = msgspec.structs.replace(old, private_key=private_key, private_key_id=key_id)
+            changed = msgspec.structs.replace(old, private_key=key.private_key, private_key_id=key.id)
             save(
                 view,
                 CONFIG,
@@ -286,10 +288,6 @@ class GcpEngine:
             await OBLIGATIONS.cancel(view, intent)
 
         return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
-
-    def _add_key(self, api_context: ApiContext, email: str, private_key: str, until: Deadline) -> str:
-        public = certificate(private_key, api_context.now, api_context.now + _ROOT_KEY_LIFETIME)
-        return self._google.add_key(api_context, email, public, until)
 
     # --- impersonated accounts
 

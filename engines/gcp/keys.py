@@ -1,7 +1,7 @@
 """Service account keys. No I/O.
 
 Keys are generated locally, and only a certificate of the public key is uploaded. The private key is never sent to
-Google, and a rollback can identify the key by its fingerprint.
+Google, and a rollback can identify the key by its fingerprint. `key_creation.py` has the exception.
 """
 
 from __future__ import annotations

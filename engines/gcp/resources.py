@@ -128,10 +128,12 @@ def _find_in_table(resource: str) -> PolicyEndpoint | None:
 
 
 def _match(pattern: str, segments: Sequence[str]) -> str:
-    """Return the encoded name, or "" if it does not match. `global` is optional after the project, as in Vault."""
+    """Return the encoded name, or "" if it does not match. `global` is optional for Compute Engine, as in Vault."""
     expected = pattern.split("/")
     if pattern.startswith("projects/*/global/") and len(segments) == len(expected) - 1:
         segments = [*segments[:2], "global", *segments[2:]]
+    if pattern.startswith("locations/global/") and len(segments) == len(expected) - 2:
+        segments = [*expected[:2], *segments]
     if len(segments) != len(expected):
         return ""
     is_match = all(part in ("*", segment) for part, segment in zip(expected, segments, strict=True))

@@ -18,7 +18,7 @@ FILE = ROOT / "engines/gcp/resource_table.py"
 Row = tuple[str, str, str, str]
 
 _HEADER = """\
-\"""The Google Cloud resources that have an IAM policy. `make reference` generates this from the discovery documents.\"""
+\"""The Google Cloud resources that have an IAM policy. `make reference` generates this from discovery documents.\"""
 
 # ruff: noqa: E501
 # fmt: off
@@ -45,7 +45,7 @@ _UNLISTED = {
 }
 """The collections of a location that Vault accepts, and whose policy methods the documents no longer have."""
 
-_VAULT_DEFAULTS: dict[str, str] = {}
+_VAULT_DEFAULTS: dict[str, str] = {"projects/*/locations/*/datasets/*": "healthcare"}
 """The relative names that only one service has in Vault."""
 
 

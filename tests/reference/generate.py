@@ -1,10 +1,11 @@
-"""Writes the generated reference pages, the latest upgrade notes, and the client's tables of what the nodes declare."""
+"""Writes the generated reference pages, the latest upgrade notes, and the generated tables in the source."""
 
 from support.checkout import ROOT
 
 from reference import (
     commands,
     errors,
+    gcp_resources,
     http_paths,
     import_parameters,
     metrics,
@@ -20,7 +21,7 @@ from reference import (
 from reference.markdown import NOTICE
 
 FOLDER = ROOT / "docs/reference"
-SOURCE_TABLES = (import_parameters, sudo_paths)
+SOURCE_TABLES = (gcp_resources, import_parameters, sudo_paths)
 
 
 def generated_pages() -> dict[str, str]:

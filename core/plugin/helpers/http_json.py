@@ -123,6 +123,7 @@ class Server:
         until: Deadline,
         taken: Container[int] = (),
         content_type: str = "application/json",
+        headers: Mapping[str, str] | None = None,
     ) -> JsonResponse:
         """Send a request and return the response. No error quotes the request.
 
@@ -132,7 +133,7 @@ class Server:
         Raises NothingDone if the server is unreachable or rejects the request (4xx except 429), and Unavailable if the
         outcome is unknown."""
         sent = body if isinstance(body, str) else json.dumps(body)
-        headers = {"Accept": "application/json", **self.headers}
+        headers = {"Accept": "application/json", **self.headers, **(headers or {})}
         if body is not None:
             headers["Content-Type"] = content_type
         enforce_before_connecting(insecure.url_risks(f"the URL of {self.name}", self.url))

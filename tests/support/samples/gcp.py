@@ -60,6 +60,9 @@ class FakeGoogle(GoogleClient):
         self.accounts[email].append(fingerprint(public))
         return fingerprint(public)[:40]
 
+    def created_keys(self, api_context: ApiContext, email: str, until: Deadline) -> Mapping[str, float]:
+        return {}
+
     def remove_key(self, api_context: ApiContext, email: str, public: str, key_id: str, until: Deadline) -> bool:
         found = public in self.accounts.get(email, ())
         if found:
