@@ -28,7 +28,7 @@ from holdfast.core.plugin.side_effects import (
 )
 from holdfast.engines.gcp import bindings, prior_grants
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
-from holdfast.engines.gcp.key_creation import check_no_lost_key
+from holdfast.engines.gcp.key_creation import describe_lost_keys
 from holdfast.engines.gcp.keys import fingerprint
 from holdfast.engines.gcp.obligations import (
     OBLIGATIONS,
@@ -96,6 +96,8 @@ class Cleanup:
         finally:
             removal.was_found = _identify(api_context, removal.name, deletion) in self._confirmed.copy()
         removal.was_found = removal.was_found or await self._ends_with_account(api_context, view, deletion)
+        if not (removal.was_found or deletion.whole):
+            removal.left_in_place = await describe_lost_keys(self._google, self._threads, api_context, view, deletion)
         if config != stored and removal.removed_mount:
             save(view, CONFIG, config)
 
@@ -147,8 +149,6 @@ class Cleanup:
             partial(bind, bindings.read(retained), until),
         )
         await self._threads(attempt_all, steps)
-        if identity not in self._confirmed.copy():
-            await check_no_lost_key(self._google, self._threads, api_context, view, deletion)
         if revoked != unused:
             raise RemovalWaits("a write of a static account may still need these roles: wait a minute")
 

@@ -26,7 +26,6 @@ from holdfast.engines.gcp.records import (
     Config,
     PendingDeletion,
 )
-from holdfast.proto.errors import FailedPrecondition
 
 _SKEW_S = 30
 """How far the node's clock may be ahead of Google's."""
@@ -63,22 +62,21 @@ class KeySource:
         return AccountKey(credentials.private_key_id, credentials.private_key, expiry)
 
 
-async def check_no_lost_key(
+async def describe_lost_keys(
     google: GoogleClient, threads: Threads, api_context: ApiContext, view: StorageView, deletion: PendingDeletion
-) -> None:
-    """Raise FailedPrecondition while Google has a key that it may have created in place of one that was not found."""
-    if deletion.whole or deletion.key_id or api_context.now.timestamp() < deletion.search_until:
-        return
+) -> str:
+    """Describe the keys that Google may have created in place of one that was not found, or return ""."""
+    if deletion.key_id or api_context.now.timestamp() < deletion.search_until:
+        return ""
     if await view.feature_level() < FeatureLevel.V0_7:
-        return
+        return ""
     requested_at = deletion.search_until - CONSISTENT_AFTER_S
     created = await threads.undo(google.created_keys, api_context, deletion.email)
     candidates = {key_id for key_id, at in created.items() if -_SKEW_S <= at - requested_at <= LATE_S}
-    if candidates and (unknown := candidates - await _known_key_ids(view)):
-        raise FailedPrecondition(
-            f"an interrupted request may have created the key {' or '.join(sorted(unknown))} of {deletion.email}:"
-            " delete it in Google Cloud, unless someone else created it"
-        )
+    unknown = candidates - await _known_key_ids(view) if candidates else ()
+    if not unknown:
+        return ""
+    return f"the key {' or '.join(sorted(unknown))} of {deletion.email}, which an interrupted request may have created"
 
 
 async def _known_key_ids(view: StorageView) -> set[str]:

@@ -9,7 +9,6 @@ import pytest
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.google_cloud import GoogleCloud, google_cloud
-from support.node.attention import attention_items
 from support.node.engines import mounted_node
 from support.samples.gcp import BINDINGS, ENGINE
 
@@ -110,12 +109,9 @@ async def test_created_key_is_reported_if_its_response_was_lost(node: CoreNode, 
         await node.ask("read", "gcp/static-account/app/key")
     await run_removals(node)
     leased, lost = cloud.accounts[APP]
-    report = str(await attention_items(node))
+    report = str(await node.ask("read", "sys/leases/obligations"))
     assert lost in report
     assert leased not in report
-    del cloud.accounts[APP][lost]
-    await run_removals(node)
-    assert await attention_items(node) == []
 
 
 async def test_rejected_root_key_has_googles_reason(node: CoreNode, cloud: GoogleCloud) -> None:
