@@ -1,7 +1,7 @@
 """The agent's main loop, which maintains a token, renders templates, and supervises a child program.
 
-Any possible change (a secret, the token, a signal, the child's exit) sets one event. All templates are then rendered
-again from cached secrets, and only changed files are written.
+Requests and commands run in the background. Their results, a changed secret, a signal and the child's exit all set one
+event, and only the loop changes the state.
 """
 
 from __future__ import annotations
@@ -10,38 +10,38 @@ import contextlib
 import dataclasses
 import json
 import logging
-import math
 import os
 import secrets
 import signal
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from holdfast.client.agent import files
 from holdfast.client.agent.blocks import invalid_configuration
-from holdfast.client.agent.certificates import IncompleteCertificate
 from holdfast.client.agent.change_signal import ChangeSignal
-from holdfast.client.agent.extra_files import ExtraFiles
-from holdfast.client.agent.fetcher import Pending
+from holdfast.client.agent.commands import Commands
+from holdfast.client.agent.health import Health
 from holdfast.client.agent.login import Login
+from holdfast.client.agent.outputs import Outputs
+from holdfast.client.agent.own_token import OwnToken
 from holdfast.client.agent.persistence import PersistentCache
-from holdfast.client.agent.program import Child, connection_variables, run_template_command
-from holdfast.client.agent.quiescence import Quiescence
+from holdfast.client.agent.program import Child, connection_variables
+from holdfast.client.agent.schedule import Backoff, Retry, Settling, State
 from holdfast.client.agent.secrets import Secrets
-from holdfast.client.agent.settings import AgentSettings, Sink, TemplateSettings
-from holdfast.client.agent.templates import AgentTemplate, FileWrite, Rendering, TemplateFailed
+from holdfast.client.agent.settings import AgentSettings, Sink
+from holdfast.client.agent.templates import AgentTemplate, TemplateFailed
 from holdfast.client.agent.tls_files import TlsFiles
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.client.renewal import RENEW_AT
 from holdfast.client.sync import Client
 from holdfast.client.system import signals
 from holdfast.common.clock import elapsed_s
 from holdfast.common.systemd import NOTIFY_SOCKET, ServiceManager
-from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated, Unavailable
 
 if TYPE_CHECKING:
     from holdfast.client.agent.proxy.proxy import Proxy
@@ -71,6 +71,15 @@ def _collect(problems: list[str]) -> Iterator[None]:
 
 def _unix_s() -> float:
     return datetime.now(UTC).timestamp()
+
+
+def _backoff(settings: AgentSettings) -> Backoff:
+    method = settings.method
+    return Backoff(
+        min_s=method.min_backoff_s if method else 1.0,
+        max_s=min(method.max_backoff_s, WAIT_S_MAX) if method else WAIT_S_MAX,
+        jitter=lambda: _uniform(0.75, 1.0),
+    )
 
 
 class Agent:
@@ -125,6 +134,7 @@ class Agent:
         except LocalError as error:
             problems.append(error.message)
             self._client = Client(ClientConfig())  # never used: it only lets the templates be checked too
+        backoff = _backoff(settings)
         self._secrets = Secrets(
             self._client,
             clock=clock,
@@ -132,36 +142,44 @@ class Agent:
             news=self._wakeup.set,
             interval_s=settings.interval_s,
             renew_at=settings.renew_at,
+            stale_s=settings.stale_s,
+            vault_timing=settings.vault_timing,
+            backoff=backoff,
+            keeps_deleted=self._in_vault_mode,
+            on_error=self._on_request_error,
         )
         self._secrets.stop_blocking()
-        self._templates: list[AgentTemplate] = []
+        templates: list[AgentTemplate] = []
         for spec in settings.templates:
             with _collect(problems):
-                self._templates.append(AgentTemplate(spec, self._secrets, environment, wall_clock))
+                templates.append(AgentTemplate(spec, self._secrets, environment, wall_clock))
         if problems:
             self._client.close()
             raise invalid_configuration(problems)
-        self._extra_files = ExtraFiles()
+        self._outputs = Outputs(
+            templates, self._secrets, settings, backoff=backoff, clock=clock, in_vault_mode=self._in_vault_mode
+        )
+        self._commands = Commands(settings.templates, self._command_environment, self._wakeup.set)
         self._needs_certificate = settings.skip_verify
         self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
-        self._token_due_s = 0.0 if self._wants_token else math.inf
-        self._token_s = 0.0
-        self._failures = 0
-        self._retry_at_s = math.inf
-        self._began_s = 0.0
-        self._is_pending = False
-        """A template awaits a response, so the last iteration did not complete its attempt."""
-        self._extra_paths: dict[AgentTemplate, set[str]] = {}
-        """The files of `writeToFile` in each template's last rendering."""
-        self._incomplete_paths: set[str] = set()
-        """Those of the pending templates. Writing only the other templates' parts would damage them."""
-        self._logging_in = False
+        self._token = OwnToken(self._log_in if self._login else None, backoff, clock, self._wakeup.set)
+        self._rejected_token: str | None = None
+        self._has_token = False
+        """The token was usable in the last iteration. Nothing is requested or rendered without one."""
+        self._connection_retry = Retry(backoff)
+        self._sink_retry = Retry(backoff)
+        self._child_retry = Retry(backoff)
+        self._reload = Settling()
+        self._variables: Mapping[str, str] | None = None
+        """The program's variables at the last reload."""
+        self._child_updates: list[tuple[Future[bool] | None, bool]] = []
+        """For each reload that the program has yet to get: its last command, and whether a file changed."""
+        self._health = Health()
+        self._began_s = clock()
         self._pending_sinks: list[Sink] = []
         self._files_changed = False
         self._interruptible = False
         self._reload_requested = False
-        self._public: set[str] = set()
-        self._waits = {id(spec): Quiescence(*spec.wait_s) for spec in settings.templates if spec.wait_s}
         self._persistent = None if settings.proxy.persist is None else PersistentCache(settings.proxy.persist)
         self._inherited: Mapping[str, Any] | None = None
 
@@ -184,6 +202,7 @@ class Agent:
                 return self._until_stopped()
             finally:
                 self._service_manager.notify_stopping()
+                self._commands.finish()
                 if self._child is not None:
                     self._child.stop()  # first, because it may use the proxy until it exits
                 if self._proxy is not None:
@@ -212,9 +231,14 @@ class Agent:
             self._proxy.metrics.count(name)
 
     def _on_token_invalid(self) -> None:
-        if not self._failures:  # otherwise the backoff applies
-            self._token_due_s = 0.0
-            self._wakeup.set()
+        self._rejected_token = self._client.token
+        self._wakeup.set()
+
+    def _on_request_error(self, error: HoldfastError) -> None:
+        if isinstance(error, Unauthenticated):
+            self._on_token_invalid()
+        if isinstance(error, Unavailable):
+            self._needs_certificate = self._settings.skip_verify  # the node, or its certificate, may have changed
 
     @contextlib.contextmanager
     def _allow_interrupt(self) -> Iterator[None]:
@@ -239,8 +263,14 @@ class Agent:
 
     def _report_status(self) -> None:
         """Startup ends with the first attempt, even a failed one, so that an outage does not make the unit time out."""
-        status = "Retrying after an error: see the log" if self._failures else "Running"
-        if self._stopped or status == self._reported_status or (self._is_pending and not self._failures):
+        states = {self._health.login, *self._health.templates}
+        is_failing = bool(states & {State.STALE, State.FAILED} or self._child_retry.failures)
+        is_starting = State.PENDING in states or not (self._reported_status or self._commands.is_idle)
+        if is_starting and not self._reported_status and self._has_token and self._secrets.is_settling:
+            return
+        is_starting |= self._child is not None and not self._child.has_started
+        status = "Retrying after an error: see the log" if is_failing else "Running"
+        if self._stopped or status == self._reported_status or (is_starting and not is_failing):
             return
         if not self._reported_status:
             self._service_manager.notify_ready()
@@ -258,74 +288,100 @@ class Agent:
             self._reload_requested = False
             with self._service_manager.reloading() if self._reported_status else contextlib.nullcontext():
                 self._read_certificates()
+            self._retry_all()
         self._follow_tls_files()
         self._began_s = self._clock()
-        if self._retry_at_s <= self._began_s:
-            self._retry_at_s = math.inf
-        self._logging_in = True
+        try:
+            self._maintain()
+        except _Stopped:
+            self._wakeup.set()
+            return None
+        self._update_health()
+        is_complete = max([self._health.login, *self._health.templates]) <= State.STALE and not self._pending_sinks
+        return 0 if self._settings.once and self._child is None and is_complete and self._commands.is_idle else None
+
+    def _maintain(self) -> None:
+        """Do the work that is due. Raises HoldfastError if the agent is configured to exit on a failure."""
+        is_connected = self._connect()
+        if self._wants_token and (is_connected or self._token.input.value is not None):
+            self._keep_token()
+        self._has_token = self._token.input.state(self._clock()) <= State.STALE
+        if self._has_token:
+            self._like_vault = None  # never change clusters after a login
+            self._write_pending_sinks()
+            self._render()
+        self._run_commands()
+        if self._child is not None and (self._has_token or self._child.is_restarting):
+            self._update_child(self._child)
+
+    def _connect(self) -> bool:
+        """Select and trust the cluster, and take over a saved state. Return whether that is done."""
+        retry = self._connection_retry
+        if retry.failures and self._clock() < retry.due_s:
+            return False
+        retries_login = self._token.input.failures and self._token.input.due_s <= self._clock()
         try:
             with self._allow_interrupt():
-                if self._failures or not self._wants_token:
+                if retry.failures or retries_login or not self._wants_token:
                     self._select_cluster()
                 self._trust_node()
                 self._take_over()
-                self._keep_token()
-                if self._wants_token:
-                    self._like_vault = None  # never change clusters after a login
-                self._logging_in = False
-                problem = self._write_pending_sinks()
-            self._render_all()
-            if problem is not None:
-                raise problem
-        except _Stopped:
-            self._wakeup.set()
         except HoldfastError as error:
-            if isinstance(error, Unauthenticated):
-                self._token_due_s = 0.0  # the token was revoked or expired early
-            self._failed(error)
-        else:
-            if self._is_pending:
-                return None
-            self._failures = 0
-            self._retry_at_s = math.inf
-            if self._settings.once and self._child is None:
-                return 0
-        return None
+            retry.fail(error, self._clock())
+            self._login_failed(error, retry.failures)
+            return False
+        retry.reset()
+        return True
+
+    def _retry_all(self) -> None:
+        self._connection_retry.reset()
+        self._sink_retry.reset()
+        if self._token.input.request is None:
+            self._token.retry()
+        self._secrets.retry()
+        self._outputs.check_all()
+
+    def _update_health(self) -> None:
+        login = self._token.input.state(self._clock()) if self._wants_token else State.CURRENT
+        if self._connection_retry.failures or self._sink_retry.failures:
+            login = State.FAILED
+        best = State.CURRENT if self._has_token else State.PENDING
+        self._health = Health(login, [max(state, best) for state in self._outputs.states()])
+        if self._proxy is not None:
+            self._proxy.health = self._health
 
     def _child_stopped(self) -> int:
         assert self._child is not None
         self._child.stop()
         return self._child.exit_code or 0
 
-    def _failed(self, error: Exception) -> None:
-        """Log the error and schedule a retry, or raise it if the agent is configured to exit."""
-        if self._retry_at_s == math.inf:  # other work during the backoff uses up no retry
-            self._failures += 1
-            self._retry_at_s = self._clock() + self._backoff_s()
-        self._needs_certificate = self._settings.skip_verify  # the node, or its certificate, may have changed
+    def _failed(self, error: HoldfastError, attempts: int) -> None:
+        """Log the error, and raise it if the agent is configured to exit."""
         log.warning("failed, will retry: %s", error)
-        if self._logging_in and self._settings.method is not None:
-            self._count("auth.failure")
-            exits = self._settings.method.exits
-        else:
-            exits = self._settings.exits and (
-                isinstance(error, TemplateFailed) or self._failures > self._settings.retries
-            )
-        if exits:
+        if self._settings.exits and (isinstance(error, TemplateFailed) or attempts > self._settings.retries):
             raise error
 
-    def _backoff_s(self) -> float:
-        method = self._settings.method
-        low, high = (method.min_backoff_s, method.max_backoff_s) if method else (1.0, WAIT_S_MAX)
-        return min(low * (1 << min(self._failures - 1, 16)), high, WAIT_S_MAX) * _uniform(0.75, 1.0)  # jitter
+    def _login_failed(self, error: HoldfastError, attempts: int) -> None:
+        self._needs_certificate = self._settings.skip_verify
+        if self._settings.method is None:
+            self._failed(error, attempts)
+            return
+        log.warning("failed, will retry: %s", error)
+        self._count("auth.failure")
+        if self._settings.method.exits:
+            raise error
 
     def _next_s(self) -> float:
-        """Return the clock time of the next scheduled work. Only work that has just failed waits for the backoff."""
-        renewals = [self._token_due_s, self._secrets.due_s]
-        if self._retry_at_s != math.inf:
-            renewals = [due_s for due_s in renewals if due_s > self._began_s and not self._logging_in]
-        waits = [wait.due_s for wait in self._waits.values() if wait.due_s > self._began_s]
-        return min([self._retry_at_s, *renewals, *waits])
+        """Return the clock time of the next scheduled work."""
+        token = self._token.input
+        times = [self._clock() + WAIT_S_MAX, self._connection_retry.due_s, self._reload.due_s]
+        if self._wants_token and (token.value is not None or not self._connection_retry.failures):
+            times += [token.due_s, token.next_change_s(self._began_s)]
+        if self._has_token:
+            times += [self._outputs.due_s, self._sink_retry.due_s]
+        if self._child_retry.due_s > self._began_s:
+            times.append(self._child_retry.due_s)
+        return min(times)
 
     def _signalled(self, number: int, _frame: object) -> None:
         self._wakeup.set()
@@ -391,6 +447,7 @@ class Agent:
         previous, self._client = self._client, Client(dataclasses.replace(config, token=token))
         self._client_config = config
         self._secrets.use_client(self._client)
+        self._token.retry()
         previous.close()
 
     # --- Vault mode
@@ -431,7 +488,7 @@ class Agent:
         """Return whether the agent's cluster is in Vault mode. Its first response holds until the agent restarts."""
         if self._vault_mode is None:
             self._vault_mode = self._ask_vault_mode(self._config)
-            if self._vault_mode is False and self._waits:
+            if self._vault_mode is False and any(spec.wait_s for spec in self._settings.templates):
                 log.warning("template.wait is ignored, because the cluster is not in Vault mode")
         return bool(self._vault_mode)
 
@@ -474,62 +531,59 @@ class Agent:
             return token == self._client.token
         try:
             with Client(dataclasses.replace(self._client_config, token=token)) as client:
-                data = client.logical.read("auth/token/lookup-self").data or {}
+                self._token.adopt(client)
         except (Unauthenticated, PermissionDenied):
             return False
         self._client.token = token
-        self._schedule_renewal({"lease_duration": data.get("ttl", 0), "renewable": data.get("renewable", False)})
         self._pending_sinks = list(self._settings.sinks)
         return True
 
     # --- the token
 
     def _keep_token(self) -> None:
-        """Renew the token or log in again, if that is due. Raises HoldfastError."""
-        if not self._wants_token or self._clock() < self._token_due_s:
-            return
-        auth: Mapping[str, Any]
-        if self._token_s and self._client.token:
-            with contextlib.suppress(Unauthenticated, PermissionDenied):
-                auth = self._client.logical.write("auth/token/renew-self").auth or {}
-                if int(auth.get("lease_duration") or 0) > self._token_s / 2 or self._login is None:
-                    self._schedule_renewal(auth)
-                    return
-        if self._login is None:
-            token_data = self._client.logical.read("auth/token/lookup-self").data or {}
-            self._schedule_renewal(
-                {"lease_duration": token_data.get("ttl", 0), "renewable": token_data.get("renewable", False)}
-            )
-            return
-        auth = self._login.log_in(self._client_config if self._settings.skip_verify else None)
-        self._client.token = str(auth["client_token"])
+        """Record the result of a renewal or a login, and start the next one if it is due."""
+        try:
+            if token := self._token.collect():
+                self._use_token(token)
+        except HoldfastError as error:
+            self._login_failed(error, self._token.input.failures)
+        if self._rejected_token == self._client.token:
+            self._rejected_token = None
+            self._token.suspect()
+        if self._token.input.due_s <= self._clock():
+            self._token.send(self._client)
+
+    def _log_in(self) -> Mapping[str, Any]:
+        assert self._login is not None
+        return self._login.log_in(self._client_config if self._settings.skip_verify else None)
+
+    def _use_token(self, token: str) -> None:
+        assert self._login is not None
+        self._client.token = token
         self._secrets.clear_leases()
-        self._schedule_renewal(auth)
         self._pending_sinks = list(self._settings.sinks)
+        self._sink_retry.reset()
         self._count("auth.success")
         log.info("logged in with %s", self._login.method.type)
 
-    def _schedule_renewal(self, auth: Mapping[str, Any]) -> None:
-        """Schedule the next renewal or login from the token's TTL."""
-        duration_s = float(auth.get("lease_duration") or 0)
-        if not duration_s:
-            self._token_s, self._token_due_s = 0.0, float("inf")
-        elif auth.get("renewable") or self._login is not None:
-            self._token_s = duration_s if auth.get("renewable") else 0.0
-            self._token_due_s = self._clock() + duration_s * (RENEW_AT if auth.get("renewable") else 0.9)
-        else:
-            self._token_s, self._token_due_s = 0.0, float("inf")  # it will expire, and cannot be replaced
-
-    def _write_pending_sinks(self) -> HoldfastError | None:
-        """Write the token to the sinks that lack it. Return any error, so that it does not block the templates."""
-        owed, self._pending_sinks, problem = self._pending_sinks, [], None
-        for sink in owed:
+    def _write_pending_sinks(self) -> None:
+        """Write the token to the sinks that lack it."""
+        if self._sink_retry.failures and self._clock() < self._sink_retry.due_s:
+            return
+        problem = None
+        for sink in list(self._pending_sinks):
             try:
-                self._write_sink(sink)
+                with self._allow_interrupt():
+                    self._write_sink(sink)
+                self._pending_sinks.remove(sink)
             except HoldfastError as error:
-                self._pending_sinks.append(sink)
                 problem = error
-        return problem
+        if problem is None:
+            self._sink_retry.reset()
+            return
+        self._on_request_error(problem)
+        self._sink_retry.fail(problem, self._clock())
+        self._failed(problem, self._sink_retry.failures)
 
     def _write_sink(self, sink: Sink) -> None:
         """Write the token to a sink, wrapped if so configured."""
@@ -543,118 +597,60 @@ class Agent:
 
     # --- templates
 
-    def _render_all(self) -> None:
-        """Render all templates, write the changed files, run their commands, and notify the child.
+    def _render(self) -> None:
+        update = self._outputs.update()
+        for spec in update.changed:
+            self._files_changed = True
+            self._commands.add(spec)
+        for error, attempts in update.failures:
+            self._failed(error, attempts)
 
-        A failing or pending template does not block the others. The first HoldfastError is raised at the end.
-        """
-        with self._allow_interrupt():
-            self._secrets.begin()
-            renderings, problems = self._render_templates()
-            if self._waits and self._in_vault_mode():
-                renderings = [rendering for rendering in renderings if self._is_due(rendering)]
-        self._secrets.end(all_filled=not (problems or self._is_pending))
-        changed_extra_files = self._write_extra_files(renderings, problems)
-        commands: dict[str, TemplateSettings] = {}
-        for rendering in renderings:
-            spec = rendering.spec
-            changed = any(write.path in changed_extra_files for write in rendering.writes)
-            try:
-                if spec.destination and self._write_file(spec, rendering.text):
-                    log.info("wrote %s", spec.destination)
-                    changed = True
-            except LocalError as error:
-                problems.append(error)
-                continue
-            self._files_changed |= changed
-            if changed and spec.command:
-                commands.setdefault(str(spec.command), spec)
-        for spec in commands.values():
-            succeeded = run_template_command(spec, self._command_environment())
-            if not succeeded and self._settings.exits and not self._settings.once and self._in_vault_mode():
-                problems.append(TemplateFailed(f"the command for {spec.destination} failed."))
-        failure = next((problem for problem in problems if isinstance(problem, TemplateFailed)), None)
-        if failure is not None:
-            raise failure
-        if self._child is not None:
-            self._update_child(self._child, renderings, has_problems=bool(problems))
-        if problems:
-            raise problems[0]
-
-    def _update_child(self, child: Child, renderings: Sequence[Rendering], *, has_problems: bool) -> None:
-        """Start the program once all templates are rendered. Later, a failing one withholds no other change from it."""
-        if (has_problems or self._is_pending) and not child.has_started:
+    def _run_commands(self) -> None:
+        """Start the commands of the changed files, once the secrets that change with them have arrived."""
+        for spec in self._commands.collect():
+            if self._settings.exits and not self._settings.once and self._in_vault_mode():
+                self._failed(TemplateFailed(f"the command for {spec.destination} failed."), 1)
+        variables = self._outputs.variables
+        is_wanted = self._files_changed or self._commands.can_start or variables != self._variables
+        if self._settings.once and self._child is None and State.PENDING in self._outputs.states():
+            is_wanted = False  # a command may need all files, and runs only once
+        if not self._reload.admits(self._clock(), is_wanted=is_wanted, is_settling=self._secrets.is_settling):
             return
-        if self._is_pending and not (has_problems or self._failures):
-            return  # the request may only be slow
-        variables = {rendering.spec.variable: rendering.text for rendering in renderings if rendering.spec.variable}
-        is_complete = all(spec.variable in variables for spec in self._settings.templates if spec.variable)
-        if is_complete and (done := child.have(variables)):
-            log.info("the program was %s", done)
-        elif self._files_changed:
-            child.files_changed()
+        last_command = self._commands.start()
+        if self._child is not None and self._child.has_started:
+            self._child_updates.append((last_command, self._files_changed))
+        self._variables = variables
         self._files_changed = False
 
-    def _is_due(self, rendering: Rendering) -> bool:
-        wait = self._waits.get(id(rendering.spec))
-        return wait is None or wait.admits(rendering, self._clock())
+    def _update_child(self, child: Child) -> None:
+        """Start the program once all templates are rendered. Later, it gets each change after that one's commands."""
+        if self._child_retry.failures and self._clock() < self._child_retry.due_s:
+            return
+        due = [(command, changed) for command, changed in self._child_updates if command is None or command.done()]
+        self._child_updates = [update for update in self._child_updates if update not in due]
+        if child.has_started:
+            is_due = bool(due) or child.is_restarting
+        else:
+            is_rendered = all(state <= State.STALE for state in self._outputs.states())
+            is_due = is_rendered and self._commands.is_idle and not self._files_changed
+        if not is_due:
+            return
+        variables = self._outputs.variables
+        if variables is None:
+            self._variables = None  # their return causes another reload
+        try:
+            action = child.have(child.variables if variables is None else variables)
+        except LocalError as error:
+            self._child_retry.fail(error, self._clock())
+            self._failed(error, self._child_retry.failures)
+            return
+        self._child_retry.reset()
+        if action:
+            log.info("the program was %s", action)
+        elif any(changed for _, changed in due):
+            child.files_changed()
 
     def _command_environment(self) -> dict[str, str]:
         settings = self._settings
         own = connection_variables(self._config, ca_directory=settings.ca_directory, skip_verify=settings.skip_verify)
         return {**own, **os.environ}
-
-    def _render_templates(self) -> tuple[list[Rendering], list[HoldfastError]]:
-        """Render every template in memory. Return the results, and the errors of the templates that failed."""
-        renderings: list[Rendering] = []
-        problems: list[HoldfastError] = []
-        self._is_pending = False
-        self._incomplete_paths = set()
-        for template in self._templates:
-            try:
-                renderings.append(template.render())
-                self._extra_paths[template] = {write.path for write in renderings[-1].writes}
-            except Pending:
-                self._is_pending = True
-                self._incomplete_paths.update(self._extra_paths.get(template, ()))
-            except IncompleteCertificate as incomplete:
-                self._secrets.discard_certificate(incomplete)
-                return self._render_templates()  # earlier templates may have used that certificate
-            except Unauthenticated:
-                raise
-            except HoldfastError as error:
-                problems.append(error)
-        return renderings, problems
-
-    def _write_extra_files(self, renderings: Sequence[Rendering], problems: list[HoldfastError]) -> set[str]:
-        """Write the files of `writeToFile`, and return the paths that changed. Errors are added to `problems`."""
-        by_path: dict[str, list[FileWrite]] = {}
-        for rendering in renderings:
-            for write in rendering.writes:
-                by_path.setdefault(write.path, []).append(write)
-        changed = set()
-        for path, writes in by_path.items():
-            try:
-                if path not in self._incomplete_paths and self._extra_files.write(writes):
-                    log.info("wrote %s", path)
-                    changed.add(path)
-            except LocalError as error:
-                problems.append(error)
-        return changed
-
-    def _write_file(self, spec: TemplateSettings, text: str) -> bool:
-        path = Path(spec.destination)
-        changed = files.write(
-            path,
-            text,
-            mode=spec.mode,
-            user=spec.user,
-            group=spec.group,
-            keeps_owner=True,
-            backup=spec.backup,
-            makes_folders=spec.makes_folders,
-        )
-        if spec.mode is None and spec.destination not in self._public and files.is_public(path):
-            self._public.add(spec.destination)
-            log.warning('%s is world-readable: set perms in its template, such as "0600"', path)
-        return changed

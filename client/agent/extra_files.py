@@ -14,7 +14,7 @@ from holdfast.common.gotemplate.values import from_bytes
 class ExtraFiles:
     """Combines a render cycle's writes to one file into a single atomic replacement.
 
-    Templates are rendered again whenever anything may have changed, so text that is only appended to a file is
+    Templates are rendered again to check their local inputs, so text that is only appended to a file is
     appended again only if it differs from the last cycle's.
     """
 

@@ -12,7 +12,9 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Mapping
+from concurrent.futures import Future
 
+from holdfast.client.agent import background
 from holdfast.client.agent.settings import Program, TemplateSettings
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
@@ -38,6 +40,7 @@ class Child:
         self._ended = ended
         self._process: subprocess.Popen[bytes] | None = None
         self._variables: Mapping[str, str] = {}
+        self._stopping: Future[None] | None = None
         self._terminating = False
         self._already_signalled = False
         self._held: list[int] | None = None
@@ -45,7 +48,7 @@ class Child:
 
     def have(self, variables: Mapping[str, str]) -> str:
         """Start the program with these environment variables or, if they have changed, restart or signal it as
-        configured.
+        configured. A restart stops the program in the background: call this again after `ended`.
 
         Returns a description of the action for the log, or "" if nothing was done. Raises LocalError if the program
         cannot be started.
@@ -53,12 +56,18 @@ class Child:
         if self._process is None:
             self._start(variables)
             return "started"
+        if self._stopping is not None:
+            if not self._stopping.done():
+                return ""
+            self._start(variables)
+            self._stopping = None
+            return "restarted, because its secrets changed"
         if variables == self._variables:
             return ""
         if self._program.on_change == "restart":
-            self.stop()
-            self._start(variables)
-            return "restarted, because its secrets changed"
+            self._variables = dict(variables)
+            self._stopping = background.start(self._stop, self._ended)
+            return "asked to stop for a restart"
         self._variables = dict(variables)
         if self._program.on_change == "ignore":
             return ""
@@ -76,9 +85,19 @@ class Child:
         return self._process is not None
 
     @property
+    def variables(self) -> Mapping[str, str]:
+        """The variables that the program has, or is being restarted for."""
+        return self._variables
+
+    @property
+    def is_restarting(self) -> bool:
+        """Whether the program has been asked to stop, and `have` has yet to start it again."""
+        return self._stopping is not None
+
+    @property
     def exit_code(self) -> int | None:
         """The exit code in the shell's convention, or None while the program runs."""
-        code = None if self._process is None else self._process.poll()
+        code = None if self._process is None or self.is_restarting else self._process.poll()
         return 128 - code if code is not None and code < 0 else code
 
     def signal(self, number: int) -> None:
@@ -99,6 +118,13 @@ class Child:
 
     def stop(self) -> None:
         """Stop the program, and kill it after STOP_S."""
+        if self._stopping is None:
+            self._stop()
+        else:
+            self._stopping.result()
+            self._stopping = None
+
+    def _stop(self) -> None:
         if self._process is None:
             return
         if not self._already_signalled:  # a second signal makes many programs abort their cleanup

@@ -1,87 +1,63 @@
-"""The cache of secrets that templates use.
-
-Each secret is read once for all templates. It is read again when its lease nears expiry, when a watch reports a change,
-or after the polling interval.
-"""
+"""The secrets that templates and `holdfast run` use. Connects their schedule to requests and watches."""
 
 from __future__ import annotations
 
 import contextlib
-import logging
+import copy
 import math
 import threading
-from collections.abc import Callable, Hashable, Iterable, Mapping
-from dataclasses import dataclass, field
+import time
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from concurrent.futures import Future, wait
 from functools import partial
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
-from urllib.parse import parse_qsl
+from typing import TYPE_CHECKING, Any, NamedTuple
 
-from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate, stored_certificate
-from holdfast.client.agent.fetcher import Fetcher, Pending
-from holdfast.client.cache_watch_plan import WATCHED_MAX
-from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
-from holdfast.client.results import KvEventKind, LogicalResponse
+from holdfast.client.agent import background
+from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate
+from holdfast.client.agent.change_signal import SIGNAL_CHECK_S
+from holdfast.client.agent.schedule import STALE_S, TOLERATED_ERRORS, Backoff, Graph, Request, Settling, State, Value
+from holdfast.client.agent.sources import Key, Place, Secret, Sources
+from holdfast.client.agent.watches import RETRY_S, Watches
 from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
-from holdfast.common.gotemplate.values import JsonNumber, StringMap, Struct, is_number
-from holdfast.common.kv_paths import KvPath
-from holdfast.proto.errors import (
-    HoldfastError,
-    NotFound,
-    PermissionDenied,
-    Unauthenticated,
-    Unavailable,
-    Unimplemented,
-)
+from holdfast.common.gotemplate.values import JsonNumber, Struct, is_number
+from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
-    from holdfast.client.watch import KvWatch
 
-log = logging.getLogger("holdfast.agent")
+__all__ = ["RETRY_S", "Failure", "Key", "Pending", "Secrets", "Watches"]
 
-RETRY_S = 5.0
-
-Key = tuple[str, tuple[tuple[str, str], ...]]
-"""A cache key: a path, and the parameters of a write."""
+FIRST_READS_S = 0.25
+"""How long a cycle waits in total for new secrets. Otherwise a template would be rendered once for each of them."""
 
 _EMPTY_WRITE = (("", ""),)
 """The parameters in the key of a write without data, which must differ from the key of a read."""
 
 
-@dataclass
-class _CachedSecret:
-    """A cached secret.
+class Pending(Exception):
+    """A secret has no usable value yet. Its readers are affected when its request ends."""
 
-    value: the response, by the field names that templates use.
-    due_s: the clock time at which to renew or re-read it.
-    expires_at_s: the clock time at which its lease expires.
-    place: its mount and name, if it can be watched.
-    asked: whether a template has used it since the last `begin`.
-    stored: it is a certificate from a destination file, and `value` is the result of `pkiCert`.
-    is_renewing: its renewal is pending.
-    """
 
-    value: Mapping[str, Any] = field(repr=False)
-    due_s: float
-    lease_id: str = ""
-    lease_s: float = 0
-    expires_at_s: float = 0
-    renewable: bool = False
-    place: tuple[str, str] | None = None
-    asked: bool = True
-    stored: bool = False
-    is_renewing: bool = False
+class Failure(NamedTuple):
+    """A failing secret. attempts: its consecutive failed reads. remaining_s: how long its last good value is used."""
+
+    error: HoldfastError
+    attempts: int
+    remaining_s: float
 
 
 class Secrets:
-    """Reads, caches, renews and watches secrets.
+    """Reads, caches, renews and watches secrets. Use it from one thread at a time.
+
+    Results take effect in `begin`, so that all readers in a cycle get the same value of a secret.
 
     clock: returns monotonic seconds.
     wall_clock: returns Unix time.
-    news: called from any thread when a secret may have changed.
-    interval_s, renew_at: as in AgentSettings.
+    news: called from any thread when a cycle has work.
+    interval_s, renew_at, stale_s, vault_timing: as in AgentSettings.
+    keeps_deleted: returns whether the last value of a deleted secret stays in use.
+    on_error: called in a cycle with the error of each failed request.
     """
 
     def __init__(
@@ -93,109 +69,144 @@ class Secrets:
         news: Callable[[], None],
         interval_s: float,
         renew_at: float,
+        stale_s: float = STALE_S,
+        vault_timing: bool = False,
+        backoff: Backoff | None = None,
+        keeps_deleted: Callable[[], bool] = lambda: False,
+        on_error: Callable[[HoldfastError], None] = lambda _: None,
     ) -> None:
-        self._client = client
+        self._sources = Sources(
+            client=client,
+            clock=clock,
+            wall_clock=wall_clock,
+            interval_s=interval_s,
+            renew_at=renew_at,
+            vault_timing=vault_timing,
+        )
+        self._graph = Graph[Key, Secret](backoff or Backoff(min_s=RETRY_S), stale_s)
         self._clock = clock
-        self._wall_clock = wall_clock
         self._news = news
-        self._interval_s = interval_s
-        self._renew_at = renew_at
-        self._cache: dict[Key, _CachedSecret] = {}
-        self._mounts: dict[str, tuple[str, bool]] = {}
+        self._keeps_deleted = keeps_deleted
+        self._on_error = on_error
+        self._results: dict[Key, tuple[Request[Secret], Future[Value[Secret]]]] = {}
+        self._is_blocking = True
+        self._began_s = clock()
+        self._wait_s = FIRST_READS_S
+        self._used: set[Key] = set()
+        """The secrets that the current reader has used in this cycle."""
         self._certificates_requested: set[Key] = set()
-        self._changed: set[tuple[str, str]] = set()
+        self._changed: set[Place] = set()
         self._lock = threading.Lock()
-        self._watches = Watches(client, self._has_changed)
-        self._watched: set[tuple[str, str]] = set()
-        self._fetcher = Fetcher(lambda: self._client.logical.read("sys/internal/ui/mounts"), news)
+        self._watches = Watches(client, self._has_changed, news)
+        self._watch_update = Settling()
 
     def stop_blocking(self) -> None:
         """From now on, raise Pending instead of waiting for a slow request, and call `news` when it has ended."""
-        self._fetcher.is_blocking = False
+        self._is_blocking = False
 
     # --- template functions
 
     def secret(self, path: str, *parameters: str) -> Struct:
         """Read a secret or, with `name=value` parameters, write to the path and return the response."""
-        key = _key(path, parameters)
-        entry = self._cache.get(key)
-        if entry is None:
-            entry = self._cache[key] = self._write(key) if parameters else self._read(key)
-        entry.asked = True
-        if entry.stored:
-            raise IncompleteCertificate(entry.value)
-        return Struct({**entry.value, "Data": _template_value(entry.value["Data"])})
+        secret = self._get(_key(path, parameters))
+        if isinstance(secret.fields, Struct):
+            raise IncompleteCertificate(secret.fields)
+        return Struct({"RequestID": secret.request_id, **secret.fields, "Data": _template_value(secret.fields["Data"])})
 
     def fields(self, mount: str, name: str, *, versioned: bool) -> Mapping[str, Any]:
         """Return a secret's fields. `versioned` says whether its mount is KV version 2."""
         path = f"{mount}/data/{name}" if versioned else f"{mount}/{name}"
-        entry = self._cache.get((path, ()))
-        if entry is None:
-            entry = self._cache[path, ()] = self._read_at(path, (mount, name) if versioned else None)
-        entry.asked = True
-        data: Mapping[str, Any] = entry.value["Data"]
+        self._sources.located[path, ()] = (mount, name) if versioned else None
+        data: Mapping[str, Any] = self._get((path, ())).fields["Data"]
         return data["data"] if versioned else data
 
     def names(self, path: str) -> list[str]:
         """List the keys under a path."""
-        path = path.strip().strip("/")
-        key = f"{path}/", ()
-        entry = self._cache.get(key)
-        if entry is None:
-            mount, versioned = self._mount_of(path)
-            if versioned and not key[0].startswith(f"{mount}/metadata/"):
-                path = f"{mount}/metadata{path.removeprefix(mount)}"
-            try:
-                listing = self._fetcher.fetch(("list", path), partial(self._client.logical.list, f"{path}/")).data or {}
-            except NotFound:
-                listing = {}
-            entry = self._cache[key] = _CachedSecret(
-                {"keys": sorted(listing.get("keys", []))}, self._clock() + self._interval_s
-            )
-        entry.asked = True
-        return list(entry.value["keys"])
+        return list(self._get((path.strip().strip("/") + "/", ())).fields["keys"])
 
     def certificate(self, path: str, *parameters: str, destination: str = "") -> Struct:
         """Return the result of `pkiCert`. Only the first request after a start reuses the destination's certificate.
 
         Templates that pass the same arguments share one certificate, so that a key in one file fits the certificate in
         another."""
-        key = _key(path, parameters)
-        entry = self._cache.get(key)
-        if entry is None:
-            stored = None if key in self._certificates_requested else self._load_certificate(key, destination)
-            self._certificates_requested.add(key)
-            entry = self._cache[key] = stored or self._write(key)
-        entry.asked = True
-        return entry.value if isinstance(entry.value, Struct) else issued_certificate(entry.value["Data"])
+        key = _key(path, parameters or ("",))
+        is_first = key not in self._certificates_requested and key not in self._graph.inputs
+        self._certificates_requested.add(key)
+        if is_first and (stored := self._sources.load_certificate(key, destination)) is not None:
+            self._insert(key, stored)
+        fields = self._get(key).fields
+        return fields if isinstance(fields, Struct) else issued_certificate(fields["Data"])
 
     # --- the render cycle
 
     def begin(self) -> None:
-        """Start a render cycle: renew the leases that are due, and evict changed or expiring secrets."""
+        """Start a cycle: record the results and changes that have arrived, and send the requests that are due."""
+        self._used = set()
+        self._wait_s = FIRST_READS_S
         with self._lock:
-            changed, self._changed = self._changed, set()
-        for place in changed:
-            self._fetcher.discard(("watched", place))  # a pending read may return the value before the change
-        self._fetcher.begin(retry=bool(changed))
-        for key, entry in list(self._cache.items()):
-            entry.asked = False
-            if entry.place in changed or (entry.due_s <= self._clock() and not self._renewed(entry)):
-                del self._cache[key]
+            changed = self._changed
+            self._changed = set()
+        for key, value in self._values():
+            if value.content.place in changed:
+                self._graph.inputs[key].refresh()
+        for key, request in self._due_requests():
+            self._send(key, request)
+
+    def take_affected(self) -> set[Hashable]:
+        """Return the readers whose secrets have changed, failed, recovered or expired since the last call."""
+        return self._graph.take_affected(self._clock())
+
+    @contextlib.contextmanager
+    def reading(self, reader: Hashable) -> Iterator[None]:
+        """Record a reader's secrets. If it fails, it also keeps its earlier ones, whose leases are still in use."""
+        try:
+            yield
+        except BaseException:
+            self._used |= self._graph.keys_of(reader)
+            raise
+        finally:
+            self._graph.depend(reader, self._used)
+            self._used = set()
 
     def end(self, *, all_filled: bool) -> None:
-        """End a render cycle: evict unused secrets if all templates were rendered, and watch the rest."""
-        if all_filled:
-            self._cache = {key: entry for key, entry in self._cache.items() if entry.asked}
-        places = {entry.place for entry in self._cache.values() if entry.place is not None}
-        # A new watch reports all its secrets as changed, so one that is being read again must stay watched.
-        self._watched = places | self._watched if self._fetcher.has_pending else places
-        self._watches.watch(self._watched)
+        """End a cycle: evict unused secrets, and watch the rest.
+
+        Secrets that were restored, or used outside `reading`, belong to the reader None until `all_filled`.
+        """
+        self._graph.depend(None, self._used if all_filled else self._used | self._graph.keys_of(None))
+        self._graph.remove_unused()
+        if self._watch_update.admits(self._clock(), is_wanted=True, is_settling=self.is_settling):
+            self._watches.watch(set(self._watchable_places()))
+
+    def state(self, reader: Hashable) -> State:
+        """Return the worst state of a reader's secrets."""
+        states = [State.CURRENT]
+        for key in self._graph.keys_of(reader):
+            source = self._graph.inputs[key]
+            states.append(source.state(self._clock()))
+            if source.value and (place := source.value.content.place) and self._watches.is_interrupted(place):
+                states.append(State.STALE)
+        return max(states)
+
+    def failure(self, reader: Hashable = None) -> Failure | None:
+        """Describe the reader's secret that has failed most often, if any is failing."""
+        sources = (self._graph.inputs[key] for key in sorted(self._graph.keys_of(reader)))
+        failures = [
+            Failure(source.error, source.failed_reads, max(0.0, source.usable_until_s - self._clock()))
+            for source in sources
+            if source.error is not None
+        ]
+        return max(failures, key=lambda failure: failure.attempts, default=None)
+
+    @property
+    def is_settling(self) -> bool:
+        """Whether a healthy secret is about to deliver a result."""
+        return self._graph.is_settling(self._clock())
 
     @property
     def leased(self) -> bool:
         """Whether any cached secret has a lease."""
-        return any(entry.lease_id for entry in self._cache.values())
+        return any(value.content.lease_id for _, value in self._values())
 
     def renew(self) -> list[str]:
         """Renew the leases that are due, and evict the secrets that have no lease.
@@ -203,25 +214,37 @@ class Secrets:
         This replaces `begin` for a caller that keeps leases alive but does not read secrets again. Returns the paths
         whose leases can no longer be renewed. They are evicted, so each is reported once.
         """
-        self._fetcher.begin()
-        self._cache = {key: entry for key, entry in self._cache.items() if entry.lease_id}
-        due = [key for key, entry in self._cache.items() if entry.due_s <= self._clock() and not self._renewed(entry)]
-        for key in due:
-            del self._cache[key]
-        return [path for path, _ in due]
+        for key, value in self._values():
+            if not value.content.lease_id:
+                del self._graph.inputs[key]
+        ending = []
+        for key, request in self._due_requests():
+            if request.renews is None:
+                del self._graph.inputs[key]
+                ending.append(key[0])
+            else:
+                self._send(key, request)
+        return ending
 
     @property
     def due_s(self) -> float:
-        """The clock time at which a cached secret is next due to be renewed or read again."""
-        times = (entry.expires_at_s if entry.is_renewing else entry.due_s for entry in self._cache.values())
-        return min(times, default=self._clock() + self._interval_s)
+        """The clock time at which the next cycle is due, unless `news` is called earlier."""
+        return min(self._graph.next_s(self._began_s), self._watch_update.due_s)
 
     def clear_leases(self) -> None:
-        """Evict all leased secrets, because their token was replaced and its leases expire with it."""
-        self._fetcher.discard_all()
-        self._cache = {
-            key: entry for key, entry in self._cache.items() if not entry.lease_id and not entry.value.get("Auth")
-        }
+        """Replace all leased secrets, because their token was replaced and its leases expire with it."""
+        for source in self._graph.inputs.values():
+            if source.request is not None or isinstance(source.error, Unauthenticated | PermissionDenied):
+                source.restart()
+        for key, value in self._values():
+            if value.content.lease_id or value.content.fields.get("Auth"):
+                self._graph.discard(key)
+
+    def retry(self) -> None:
+        """End the backoff of all failed secrets."""
+        for source in self._graph.inputs.values():
+            if source.failures:
+                source.refresh()
 
     def export(self, offset_s: float) -> list[dict[str, Any]]:
         """Return the leased secrets as JSON values. offset_s: converts a clock time to Unix time."""
@@ -229,36 +252,45 @@ class Secrets:
             {
                 "path": path,
                 "parameters": dict(parameters),
-                "value": entry.value,
-                "due_s": entry.due_s + offset_s,
-                "ends_s": entry.expires_at_s + offset_s,
+                "value": {"RequestID": value.content.request_id, **value.content.fields},
+                "due_s": max(0.0, value.due_s + offset_s),
+                "ends_s": value.expires_s + offset_s,
             }
-            for (path, parameters), entry in self._cache.items()
-            if entry.lease_id and not entry.value["Auth"]
+            for (path, parameters), value in self._values()
+            if value.content.lease_id and not value.content.fields["Auth"] and math.isfinite(value.expires_s)
+            if self._clock() < self._graph.inputs[path, parameters].usable_until_s
         ]
 
     def restore(self, exported: Iterable[Mapping[str, Any]], offset_s: float) -> None:
-        """Add the secrets that another agent exported. Renewable ones are due at once, in case they were revoked."""
+        """Add the secrets that another agent exported. Renewable ones are renewed first, in case they were revoked."""
         for entry in exported:
-            value = entry["value"]
-            self._cache[entry["path"], tuple(sorted(entry["parameters"].items()))] = _CachedSecret(
-                value,
-                due_s=-math.inf if value["Renewable"] else entry["due_s"] - offset_s,
-                lease_id=value["LeaseID"],
-                lease_s=value["LeaseDuration"],
-                expires_at_s=entry["ends_s"] - offset_s,
-                renewable=value["Renewable"],
+            key = entry["path"], tuple(sorted(entry["parameters"].items()))
+            fields = entry["value"]
+            value = Value(
+                content=Secret(fields),
+                due_s=-math.inf if fields["Renewable"] else entry["due_s"] - offset_s,
+                expires_s=entry["ends_s"] - offset_s,
+                is_renewable=fields["Renewable"],
             )
+            self._insert(key, value)
+            if value.due_s <= self._clock():
+                self._graph.inputs[key].await_result()
+        self._graph.depend(None, set(self._graph.inputs))
 
     def discard_certificate(self, incomplete: IncompleteCertificate) -> None:
         """Evict a certificate that came from a destination file, so that a new one is issued."""
-        self._cache = {key: entry for key, entry in self._cache.items() if entry.value is not incomplete.certificate}
+        for key, value in self._values():
+            if value.content.fields is incomplete.certificate:
+                self._graph.discard(key)
 
     def use_client(self, client: Client) -> None:
         """Send further requests through another client. Watches resume at the end of the next render cycle."""
         self.close()
-        self._fetcher.discard_all()
-        self._client, self._watches = client, Watches(client, self._has_changed)
+        self._sources.client = client
+        self._watches = Watches(client, self._has_changed, self._news)
+        for source in self._graph.inputs.values():
+            if source.request is not None or source.failures:
+                source.restart()
 
     def close(self) -> None:
         """Stop all watches."""
@@ -271,200 +303,74 @@ class Secrets:
             self._changed.add(place)
         self._news()
 
-    def _renewed(self, entry: _CachedSecret) -> bool:
-        """Renew a lease. Return False if it cannot be renewed for at least half its original TTL."""
-        if not entry.renewable:
-            return False
-        data = {"lease_id": entry.lease_id, "increment": int(entry.lease_s)}
-        renew = partial(self._client.logical.write, "sys/leases/renew", data)
-        entry.is_renewing = False
+    def _values(self) -> list[tuple[Key, Value[Secret]]]:
+        return [(key, source.value) for key, source in self._graph.inputs.items() if source.value is not None]
+
+    def _watchable_places(self) -> Iterator[Place]:
+        """Omit the secrets whose reads are rejected, because one of them would end the stream of the others."""
+        for key, value in self._values():
+            error = self._graph.inputs[key].error
+            if value.content.place is not None and (error is None or isinstance(error, TOLERATED_ERRORS)):
+                yield value.content.place
+
+    def _insert(self, key: Key, value: Value[Secret]) -> None:
+        self._graph.add(key).start(self._clock())
+        self._graph.succeed(key, value)
+
+    def _get(self, key: Key) -> Secret:
+        """Return a secret's usable value, or raise its error or Pending."""
+        self._used.add(key)
+        is_new = key not in self._graph.inputs
+        source = self._graph.add(key)
+        if self._is_blocking and source.state(self._clock()) is State.PENDING:
+            self._send(key, source.start(self._clock()))
+        elif is_new and self._wait_s > 0:
+            began_s = time.monotonic()
+            wait([self._send(key, source.start(self._clock()))], self._wait_s)
+            self._wait_s -= time.monotonic() - began_s
+            self._collect(key)
+        if source.value is not None and source.state(self._clock()) <= State.STALE:
+            return source.value.content
+        if source.error is not None:
+            raise copy.copy(source.error)  # a caller may add to the message
+        raise Pending
+
+    def _due_requests(self) -> Iterator[tuple[Key, Request[Secret]]]:
+        """Record the results that have arrived, and yield the requests to send."""
+        for key in list(self._results):
+            self._collect(key)
+        self._began_s = self._clock()
+        yield from self._graph.start_due(self._began_s)
+        if self._is_blocking:  # a renewal may just have shown that its lease must be replaced
+            yield from self._graph.start_due(self._began_s)
+
+    def _send(self, key: Key, request: Request[Secret]) -> Future[Value[Secret]]:
+        if request.renews is None:
+            result = background.start(partial(self._sources.fetch, key), self._news)
+        else:
+            result = background.start(partial(self._sources.renew, request.renews), self._news)
+        self._results[key] = request, result
+        if self._is_blocking:
+            while not result.done():
+                wait([result], SIGNAL_CHECK_S)
+            self._collect(key)
+        return result
+
+    def _collect(self, key: Key) -> None:
+        request, result = self._results[key]
+        if not result.done():
+            return
+        del self._results[key]
+        source = self._graph.inputs.get(key)
+        if source is None or source.request is not request:
+            return
         try:
-            response, renewed_s = self._fetcher.fetch(("renew", entry.lease_id), lambda: (renew(), self._clock()))
-        except Pending:
-            entry.is_renewing = True
-            return self._clock() < entry.expires_at_s
+            self._graph.succeed(key, result.result())
         except HoldfastError as error:
-            if isinstance(error, TRANSIENT_ERRORS) and self._clock() + RETRY_S < entry.expires_at_s:
-                entry.due_s = self._clock() + RETRY_S  # still valid: retry when the cluster is back
-                return True
-            log.info("a lease was not renewed, so its secret is read again: %s", error.message)
-            return False
-        if response.lease_duration_s < entry.lease_s / 2:
-            return False  # near its maximum TTL
-        entry.due_s = renewed_s + response.lease_duration_s * RENEW_AT
-        entry.expires_at_s = renewed_s + response.lease_duration_s
-        return self._clock() < entry.expires_at_s
-
-    def _write(self, key: Key) -> _CachedSecret:
-        path, data = key[0], dict[str, Any](pair for pair in key[1] if pair[0])
-        mount, versioned = self._mount_of(path)
-        if versioned:
-            path, data = _versioned_path(mount, path), {"data": data}
-        write = partial(self._client.logical.write, ignore_unknown=True)
-        return self._fetch_entry(("write", key), lambda: self._to_entry(write(path, data), None))
-
-    def _load_certificate(self, key: Key, destination: str) -> _CachedSecret | None:
-        """Return the certificate in a destination file, unless it is due to be replaced."""
-        content = ""
-        with contextlib.suppress(OSError):
-            if Path(destination).is_file():
-                content = Path(destination).read_text(errors="replace")
-        stored = stored_certificate(content, dict(key[1]))
-        if stored is None:
-            return None
-        replace_at_s = stored.not_before_s + (stored.not_after_s - stored.not_before_s) * self._renew_at
-        remaining_s = replace_at_s - self._wall_clock()
-        return _CachedSecret(stored.value, self._clock() + remaining_s, stored=True) if remaining_s > 0 else None
-
-    def _read(self, key: Key) -> _CachedSecret:
-        path, _, query = key[0].partition("?")
-        parameters, mount, versioned = dict(parse_qsl(query)), *self._mount_of(path)
-        place = None
-        if versioned:
-            path = _versioned_path(mount, path)
-            if path.startswith(f"{mount}/data/") and not parameters:
-                place = mount, path.removeprefix(f"{mount}/data/")
-        return self._read_at(path, place, parameters)
-
-    def _read_at(
-        self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None = None
-    ) -> _CachedSecret:
-        key = ("watched", place) if place else ("read", path, *(asked or {}).items())
-        return self._fetch_entry(key, partial(self._send_read, path, place, asked))
-
-    def _fetch_entry(self, key: Hashable, send: Callable[[], _CachedSecret]) -> _CachedSecret:
-        """Return a request's result. One that was pending can have expired since, while the agent's login failed."""
-        now = self._clock()
-        entry = self._fetcher.fetch(key, send)
-        return self._fetcher.fetch(key, send) if entry.lease_s and entry.expires_at_s <= now else entry
-
-    def _send_read(self, path: str, place: tuple[str, str] | None, asked: Mapping[str, str] | None) -> _CachedSecret:
-        response = self._client.logical.read(path, asked or None)
-        data = response.data or {}
-        deleted = data.get("data") is None and (place is not None or data.keys() == {"data", "metadata"})
-        if deleted or (response.data is None and not response.auth):
-            raise NotFound(f"there is no secret at {path}.")
-        return self._to_entry(response, place)
-
-    def _to_entry(self, response: LogicalResponse, place: tuple[str, str] | None) -> _CachedSecret:
-        value = {
-            "RequestID": response.request_id,
-            "LeaseID": response.lease_id,
-            "LeaseDuration": response.lease_duration_s,
-            "Renewable": response.renewable,
-            "Data": response.data or {},
-            "Warnings": list(response.warnings),
-            "Auth": _auth_struct(response.auth) if response.auth else None,
-            "WrapInfo": response.wrap_info,
-        }
-        lease_s = float(response.lease_duration_s) if response.lease_id else 0.0
-        wait_s = (
-            lease_s * (RENEW_AT if response.renewable else self._renew_at)
-            if lease_s
-            else self._cache_duration_s(response)
-        )
-        now = self._clock()
-        return _CachedSecret(value, now + wait_s, response.lease_id, lease_s, now + lease_s, response.renewable, place)
-
-    def _cache_duration_s(self, response: LogicalResponse) -> float:
-        """Return how long to cache a secret that has no lease.
-
-        A token or a certificate is cached until it nears expiry, a static credential until its next rotation, and
-        anything else for the polling interval.
-        """
-        data = response.data or {}
-        if token_s := (response.auth or {}).get("lease_duration"):
-            return float(token_s) * self._renew_at
-        if "certificate" in data and isinstance(due := data.get("expiration"), int):
-            return max(1.0, (due - self._wall_clock()) * self._renew_at)
-        rotates = "rotation_period" in data or "rotation_schedule" in data
-        if rotates and isinstance(ttl := data.get("ttl"), int):
-            return ttl + 1.0
-        return self._interval_s
-
-    def _mount_of(self, path: str) -> tuple[str, bool]:
-        """Return a path's mount and whether it is KV version 2, or (path, False) if the mount cannot be looked up."""
-        if path not in self._mounts:
-            look_up = partial(self._client.logical.read, f"sys/internal/ui/mounts/{path}")
-            try:
-                mount = self._fetcher.fetch(("mount", path), look_up, needs_only_cluster=True).data or {}
-            except (NotFound, PermissionDenied, Unimplemented):
-                return path, False
-            versioned = mount.get("type") == "kv" and (mount.get("options") or {}).get("version") == "2"
-            self._mounts[path] = str(mount.get("path", "")).strip("/"), versioned
-        return self._mounts[path]
-
-
-class Watches:
-    """Watches the secrets in use, with as few streams per mount as the API allows.
-
-    `changed` is called with the mount and name of a changed secret.
-    """
-
-    def __init__(self, client: Client, changed: Callable[[tuple[str, str]], None]) -> None:
-        self._client = client
-        self._changed = changed
-        self._watched: dict[tuple[str, tuple[str, ...]], _Stop] = {}
-
-    def watch(self, places: set[tuple[str, str]]) -> None:
-        """Watch exactly the given secrets for changes, and stop watching all others."""
-        names: dict[str, list[str]] = {}
-        for mount, name in sorted(places):
-            names.setdefault(mount, []).append(name)
-        wanted = {
-            (mount, tuple(of_mount[first : first + WATCHED_MAX]))
-            for mount, of_mount in names.items()
-            for first in range(0, len(of_mount), WATCHED_MAX)
-        }
-        for which, stop in list(self._watched.items()):
-            if stop.over or which not in wanted:
-                self._watched.pop(which).stop()
-        for which in wanted - self._watched.keys():
-            stop = self._watched[which] = _Stop()
-            threading.Thread(target=self._follow, args=(*which, stop), daemon=True).start()
-
-    def _follow(self, mount: str, names: tuple[str, ...], stop: _Stop) -> None:
-        while not stop.stopped.is_set():
-            try:
-                with self._client.kv.watch(names, mount=mount) as watch:
-                    stop.begin(watch)
-                    for event in watch.events():
-                        if event.kind in (KvEventKind.STANDING, KvEventKind.RESYNCHRONIZE):
-                            for name in names:  # it may have changed since it was read
-                                self._changed((mount, name))
-                        elif event.kind is not KvEventKind.HEARTBEAT:
-                            self._changed((mount, event.path))
-            except Unavailable:
-                stop.stopped.wait(RETRY_S)
-            except (HoldfastError, RuntimeError) as error:  # RuntimeError: the client is closed
-                stop.over = True
-                if not stop.stopped.is_set():
-                    log.info("cannot currently watch secrets under %s: %s", mount, error)
-                if isinstance(error, Unauthenticated):
-                    for name in names:  # re-reading reveals the invalid token to the agent
-                        self._changed((mount, name))
-                return
-
-
-class _Stop:
-    """Stops a watch from another thread. `over` is set if the watch ended with an error."""
-
-    def __init__(self) -> None:
-        self.stopped = threading.Event()
-        self.over = False
-        self._watch: KvWatch | None = None
-
-    def begin(self, watch: KvWatch) -> None:
-        """Register the current watch, and close it if a stop was already requested."""
-        self._watch = watch
-        if self.stopped.is_set():
-            watch.close()
-
-    def stop(self) -> None:
-        """Stop the watch."""
-        self.stopped.set()
-        if self._watch is not None:
-            self._watch.close()
+            self._graph.fail(key, error, self._clock())
+            if isinstance(error, NotFound) and source.state(self._clock()) is State.STALE and not self._keeps_deleted():
+                source.withhold()
+            self._on_error(error)
 
 
 def _key(path: str, parameters: tuple[str, ...]) -> Key:
@@ -476,11 +382,6 @@ def _key(path: str, parameters: tuple[str, ...]) -> Key:
     return path.strip().strip("/"), tuple(sorted(data.items())) or (_EMPTY_WRITE if parameters else ())
 
 
-def _versioned_path(mount: str, path: str) -> str:
-    """Insert `data/` into a path of a KV version 2 mount, unless the path already names an endpoint."""
-    return KvPath(f"{mount}/", path.removeprefix(mount).strip("/")).template_path()
-
-
 def _template_value(value: Any) -> Any:
     """Copy JSON data for a template, which may modify the copy, and convert its numbers as Go does."""
     if isinstance(value, Mapping):
@@ -488,16 +389,3 @@ def _template_value(value: Any) -> Any:
     if isinstance(value, list):
         return [_template_value(element) for element in value]
     return JsonNumber(json_codec.dumps(value)) if is_number(value) else value
-
-
-def _auth_struct(auth: Mapping[str, Any]) -> Struct:
-    """Return a response's `auth` with Vault Agent's field names. The API's own names work too."""
-    fields = {
-        "ClientToken": auth.get("client_token", ""),
-        "Accessor": auth.get("accessor", ""),
-        "Policies": auth.get("policies") or [],
-        "Metadata": StringMap(auth.get("metadata") or {}),
-        "LeaseDuration": auth.get("lease_duration", 0),
-        "Renewable": auth.get("renewable", False),
-    }
-    return Struct(fields, hidden=auth)

@@ -22,6 +22,7 @@ from holdfast.client.agent.blocks import (
     text,
 )
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ProxySettings, proxying
+from holdfast.client.agent.schedule import STALE_S
 
 
 @dataclass(frozen=True)
@@ -125,6 +126,8 @@ class AgentSettings:
     client: the `vault` block, by the field names of ClientConfig.
     interval_s: the polling interval for secrets that have no lease and cannot be watched.
     renew_at: the fraction of its lifetime after which a non-renewable secret or a certificate is replaced.
+    stale_s: how long the last good value of a failing secret without an expiry is used.
+    vault_timing: the `ttl` of a KV version 1 secret applies, and `timestamp` alone changes no file.
     retries: how often a failed render is retried before the agent exits, if `exits` is set.
     ca_directory, skip_verify: `ca_path` and `tls_skip_verify` of the `vault` block.
     problems, warnings: one message for each invalid setting, and for each ignored or risky setting.
@@ -147,6 +150,8 @@ class AgentSettings:
     skip_verify: bool = False
     problems: Sequence[str] = ()
     warnings: Sequence[str] = ()
+    stale_s: float = STALE_S
+    vault_timing: bool = False
 
 
 _CLIENT = {
@@ -243,6 +248,8 @@ def parse_files(sources: Mapping[str, str]) -> AgentSettings:
                 "exit_on_retry_failure": ("exits", boolean),
                 "static_secret_render_interval": ("interval_s", duration),
                 "lease_renewal_threshold": ("renew_at", number),
+                "stale_secret_limit": ("stale_s", duration),
+                "vault_timing": ("vault_timing", boolean),
             }
         )
         block.reject_unread("max_connections_per_host")

@@ -19,7 +19,7 @@ from holdfast.common.gotemplate.functions import Function
 from holdfast.common.gotemplate.lexer import TemplateError
 from holdfast.common.gotemplate.render import Template
 from holdfast.common.gotemplate.values import from_bytes, to_bytes
-from holdfast.proto.errors import Unauthenticated
+from holdfast.proto.errors import HoldfastError, Unauthenticated
 
 if TYPE_CHECKING:
     from holdfast.client.agent.secrets import Secrets
@@ -74,12 +74,17 @@ class AgentTemplate:
     def __init__(
         self, spec: TemplateSettings, secrets: Secrets, environment: Mapping[str, str], wall_clock: Callable[[], float]
     ) -> None:
-        self._spec = spec
+        self.spec = spec
         self._environment = environment
         self._wall_clock = wall_clock
         self._scratch = consul_template.new_scratch()
         self._writes: list[FileWrite] = []
         self._lacks_data = False
+        self.lacks_secret = False
+        """The last rendering failed because the request for a secret did."""
+        self._time_s: float | None = None
+        """The time that `timestamp` shows."""
+        self._last: Rendering | None = None
         functions: dict[str, Function] = {
             **FUNCTIONS,
             "secret": secrets.secret,
@@ -108,25 +113,47 @@ class AgentTemplate:
         except (OSError, ValueError):
             raise LocalError(f"cannot read the template {spec.source}.", field="template") from None
 
+    def advance_time(self) -> None:
+        """Let the next rendering show the current time, even if nothing else has changed."""
+        self._time_s = None
+
     def render(self) -> Rendering:
-        """Render the template in memory. Raises LocalError, Unauthenticated, IncompleteCertificate or Pending."""
-        self._scratch, self._writes = consul_template.new_scratch(), []
+        """Render the template in memory. Raises LocalError, Unauthenticated, IncompleteCertificate or Pending.
+
+        `timestamp` advances only if the rest of the output has changed.
+        """
+        shows_earlier_time = self._time_s is not None
+        rendering = self._render()
+        if shows_earlier_time and rendering != self._last:
+            self.advance_time()
+            rendering = self._render()
+        self._last = rendering
+        return rendering
+
+    def _render(self) -> Rendering:
+        self._scratch = consul_template.new_scratch()
+        self._writes = []
         self._lacks_data = False
+        self.lacks_secret = False
         try:
             text = self._template.render()
             to_bytes(text)
         except TemplateError as error:
-            kind = TemplateFailed if self._spec.error_fatal and not self._lacks_data else LocalError
-            raise kind(f"the template for {self._spec.name}: {error}", field="template") from None
+            kind = TemplateFailed if self.spec.error_fatal and not self._lacks_data else LocalError
+            raise kind(f"the template for {self.spec.name}: {error}", field="template") from None
         except UnicodeEncodeError:
-            raise LocalError(f"the template for {self._spec.name}: a value is not valid Unicode") from None
-        return Rendering(self._spec, text, tuple(self._writes))
+            raise LocalError(f"the template for {self.spec.name}: a value is not valid Unicode") from None
+        return Rendering(self.spec, text, tuple(self._writes))
 
     def _noting_failure(self, fetch: Function) -> Function:
         @functools.wraps(fetch)
         def call(*arguments: Any) -> Any:
             self._lacks_data = True
-            result = fetch(*arguments)
+            try:
+                result = fetch(*arguments)
+            except HoldfastError as error:
+                self.lacks_secret = not isinstance(error, TemplateError)
+                raise
             self._lacks_data = False
             return result
 
@@ -147,12 +174,14 @@ class AgentTemplate:
             raise TemplateError(f"file: cannot read {path}: {error.strerror}") from None
 
     def _check_sandbox(self, path: str) -> None:
-        sandbox = self._spec.sandbox
+        sandbox = self.spec.sandbox
         if sandbox and not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(sandbox)):
             raise TemplateError(f"{path} is outside of sandbox_path")
 
     def _timestamp(self, layout: str = RFC3339) -> str:
-        return str(int(self._wall_clock())) if layout == "unix" else format_time(layout, self._wall_clock())
+        if self._time_s is None:
+            self._time_s = self._wall_clock()
+        return str(int(self._time_s)) if layout == "unix" else format_time(layout, self._time_s)
 
     def _write_to_file(self, path: str, user: str, group: str, permissions: str, *arguments: str) -> str:
         """Record a write. `arguments` are the content, optionally preceded by flags such as "append,newline"."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import math
 import re
 import signal
 import subprocess
@@ -16,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import click
 
 from holdfast.client.agent.change_signal import ChangeSignal
-from holdfast.client.agent.fetcher import Pending
+from holdfast.client.agent.schedule import Backoff, Settling
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.paths import SecretLocation, locate
@@ -43,6 +42,8 @@ INTERVAL_S = 300.0
 
 AGAIN_S, REJECTED_S = 5.0, 60.0
 """The retry delays after a failed read: for a retryable error, and for any other."""
+
+BACKOFF = Backoff(min_s=AGAIN_S, max_s=AGAIN_S, rejected_s=REJECTED_S)
 
 SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2")
 
@@ -127,6 +128,8 @@ def run(
             news=news.set,
             interval_s=INTERVAL_S,
             renew_at=RENEW_AT,
+            backoff=BACKOFF,
+            keeps_deleted=partial(_in_vault_mode, app),
         )
         read = partial(_read, secrets, places, bindings)
         variables = read()
@@ -137,6 +140,12 @@ def run(
             _exec(command, {**app.environment, **variables})
         threading.Thread(target=keep_token, args=(client, partial(_warn, app)), daemon=True).start()
         return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
+
+
+def _in_vault_mode(app: App) -> bool:
+    from holdfast.client.agent.vault_mode import ask_vault_mode
+
+    return ask_vault_mode(app.config(), verify=not app.skips_verification(default=False)) is True
 
 
 def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:
@@ -224,8 +233,7 @@ class _Supervisor:
 
     _variables: the latest known values.
     _wakeup: set when the variables changed or the program exited.
-    _retry_at_s: the clock time at which to retry a failed read.
-    _problem: the error of that read.
+    _problem: the last warning about a failed read.
     _replacing: whether no program is currently running to receive a signal.
     _held: the signals that arrived while the program is being started, or None at other times.
     _ended: the terminating signal that was received, or 0 while changes should still restart the program.
@@ -251,7 +259,7 @@ class _Supervisor:
         self._wakeup = ChangeSignal()
         self._process: subprocess.Popen[bytes] | None = None
         self._ignored: list[signal.Signals] = []
-        self._retry_at_s = math.inf
+        self._reload = Settling()
         self._problem = ""
         self._replacing = True
         self._held: list[int] | None = None
@@ -316,7 +324,7 @@ class _Supervisor:
 
     def _follow(self) -> None:
         while not self._finished.is_set():
-            delay_s = min(self._secrets.due_s, self._retry_at_s) - elapsed_s()
+            delay_s = min(self._secrets.due_s, self._reload.due_s) - elapsed_s()
             self._news.wait(max(0.0, min(delay_s, threading.TIMEOUT_MAX)))  # 49 days on Windows
             self._news.clear()
             if self._finished.is_set():
@@ -333,21 +341,26 @@ class _Supervisor:
                     f"the program's lease on {path} expires soon; -on-change=restart would fetch new credentials.",
                 )
             return before
+        from holdfast.client.agent.secrets import Pending
+
         self._secrets.begin()
+        variables = None
+        problem = ""
         try:
             variables = self._read()
         except Pending:
-            self._retry_at_s = math.inf  # the result sets `_news`
-            return before
+            problem = self._problem
         except HoldfastError as error:
-            if error.message != self._problem:
-                _warn(self._app, f"cannot read a secret, so the program keeps its current values: {error.message}")
-            self._problem = error.message
-            self._retry_at_s = elapsed_s() + (AGAIN_S if error.retryable else REJECTED_S)
-            return before
-        self._secrets.end(all_filled=True)
-        self._retry_at_s, self._problem = math.inf, ""
-        return variables
+            problem = f"cannot read a secret, so the program keeps its current values: {error.message}"
+        self._secrets.end(all_filled=variables is not None)
+        if variables is not None and (failure := self._secrets.failure()) is not None:
+            problem = f"cannot refresh a secret, so its last good value is used: {failure.error.message}"
+        if problem and problem != self._problem:
+            _warn(self._app, problem)
+        self._problem = problem
+        latest = before if variables is None else variables
+        is_due = self._reload.admits(elapsed_s(), is_wanted=latest != before, is_settling=self._secrets.is_settling)
+        return latest if is_due else before
 
     def _forward_signal(self, number: int, _frame: object) -> None:
         if number == signal.SIGTERM or (self._replacing and number in signals.INTERRUPTS):

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qsl
 
+from holdfast.client.agent.health import Health
 from holdfast.client.agent.proxy.lease_cache import CachedResponse, LeaseCache
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.agent.proxy.metrics import Metrics
@@ -53,6 +54,7 @@ class Proxy:
         self._nodes = Nodes(config, verify=verify)
         self.cache = LeaseCache(self._nodes.send, self._own, elapsed_s, cache_changed) if settings.keeps else None
         self.metrics = Metrics()
+        self.health = Health()
         self._listeners: list[Listener] = []
         try:
             for at in settings.listeners:
@@ -72,7 +74,9 @@ class Proxy:
         """Handle a request from a listener. Raises Unreachable."""
         own_path = request.path.replace("/proxy/", "/agent/", 1)  # Vault Proxy has the same endpoints
         if own_path == "/agent/v1/metrics":
-            return self._serve_metrics(request)
+            return self._serve_metrics(request, at)
+        if own_path == "/agent/v1/health" and at.reports_health:
+            return self._serve_health(request)
         if at.metrics_only:
             return _NOT_FOUND
         if own_path == "/agent/v1/cache-clear":
@@ -174,18 +178,29 @@ class Proxy:
 
     # --- the agent's own endpoints
 
-    def _serve_metrics(self, request: Request) -> ProxyResponse:
+    def _serve_health(self, request: Request) -> ProxyResponse:
+        if request.method not in ("GET", "HEAD"):
+            return rejection(405)
+        health = self.health
+        return ProxyResponse(200 if health.is_current else 503, _JSON, health.as_json())
+
+    def _serve_metrics(self, request: Request, at: ListenerSettings) -> ProxyResponse:
         if request.method != "GET":
             return rejection(405)
         form = dict(parse_qsl(request.target.partition("?")[2])).get("format", "")
         scrapes = header(request.headers, "accept").startswith(("application/openmetrics", "text/plain"))
         logged_in = bool(self._agents())
+        gauges = self.health.gauges() if at.reports_health else []
         if form == "prometheus" or (not form and scrapes):
             kind = "text/plain; version=0.0.4; charset=utf-8"
-            return ProxyResponse(200, (("Content-Type", kind),), self.metrics.as_text(authenticated=logged_in))
+            return ProxyResponse(
+                200, (("Content-Type", kind),), self.metrics.as_text(authenticated=logged_in, gauges=gauges)
+            )
         if form:
             return rejection(400, 'format must be "prometheus", or omitted for JSON')
-        return ProxyResponse(200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in))
+        return ProxyResponse(
+            200, _JSON, self.metrics.as_json(datetime.now(UTC), authenticated=logged_in, gauges=gauges)
+        )
 
     def _clear(self, request: Request) -> ProxyResponse:
         """Handle a request to clear the lease cache: entirely, or by request path, token, token accessor or lease."""

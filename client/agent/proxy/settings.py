@@ -47,6 +47,7 @@ class ListenerSettings:
     metrics_only: serve only the metrics endpoint.
     needs_header: require the X-Vault-Request header.
     quits: enable the endpoint that stops the agent.
+    reports_health: enable the health endpoint and its metrics.
     """
 
     host: str = ""
@@ -59,6 +60,7 @@ class ListenerSettings:
     metrics_only: bool = False
     needs_header: bool = False
     quits: bool = False
+    reports_health: bool = False
 
     def __str__(self) -> str:
         return self.path or f"{f'[{self.host}]' if ':' in self.host else self.host}:{self.port}"
@@ -165,7 +167,7 @@ def _listener(block: Block) -> ListenerSettings | None:
     values = block.settings(_LISTENER)
     more = {"metrics_only": values.get("role") == "metrics_only", "needs_header": values.get("needs_header", False)}
     for api_block in (*block.blocks("agent_api", most=1), *block.blocks("proxy_api", most=1)):
-        more |= api_block.settings({"enable_quit": ("quits", boolean)})
+        more |= api_block.settings({"enable_quit": ("quits", boolean), "enable_health": ("reports_health", boolean)})
         api_block.reject_unread()
     block.reject_unread("tls_disable_client_certs")  # client certificates are requested only if they are verified
     if values.get("role", "default") not in ("default", "metrics_only"):

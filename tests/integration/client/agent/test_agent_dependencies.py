@@ -1,4 +1,4 @@
-"""A database that is down or hangs stops no other template, lease or token of `holdfast agent` and `holdfast run`."""
+"""A secret that fails stops no other of `holdfast agent` and `holdfast run`, and the agent reports it."""
 
 import contextlib
 import json
@@ -10,9 +10,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import requests
 from support.running import Running, eventually, own_cluster
 from support.servers.postgres import Postgres, postgres
 
+from holdfast.client.local import free_ports
 from holdfast.client.sync import Client
 
 pytestmark = pytest.mark.slow
@@ -20,7 +22,6 @@ pytestmark = pytest.mark.slow
 running = own_cluster(1)
 
 CREATE = """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"""
-TTL = "15s"
 
 
 @pytest.fixture(scope="module")
@@ -30,16 +31,33 @@ def database() -> Iterator[Postgres]:
 
 
 def prepare(admin: Client, database: Postgres, mount: str) -> str:
-    """Create the roles `failing` and `healthy`, each with its own connection. Return a token that must be renewed."""
+    """Create the roles `failing` and `healthy`, each with its own connection. Return a token that can read them."""
     admin.logical.write(f"sys/mounts/{mount}", {"type": "database"})
-    for name, ttl in (("failing", "10s"), ("healthy", TTL)):
+    for name, ttl in (("failing", "4s"), ("healthy", "5s")):
         admin.logical.write(f"{mount}/config/{name}", database.config)
         admin.logical.write(
             f"{mount}/roles/{name}", {"db_name": name, "creation_statements": [CREATE], "default_ttl": ttl}
         )
     admin.kv.put("app", {"value": "old"})
     admin.logical.write("sys/policies/acl/app", {"policy": 'path "*" { capabilities = ["read"] }'})
-    return admin.logical.write("auth/token/create", {"policies": ["app"], "period": "20s"}).auth["client_token"]
+    return admin.logical.write("auth/token/create", {"policies": ["app"]}).auth["client_token"]
+
+
+@contextlib.contextmanager
+def started(running: Running, token: str, home: Path, *arguments: str) -> Iterator[None]:
+    environment = {
+        "HOME": str(home),
+        "PATH": os.environ["PATH"],
+        "HOLDFAST_ADDR": running.cluster.addresses[0],
+        "HOLDFAST_CACERT": str(running.cluster.ca_file.resolve()),
+        "HOLDFAST_TOKEN": token,
+    }
+    command = [str(Path(sys.executable).with_name("holdfast")), *arguments]
+    with subprocess.Popen(command, env=environment, cwd=home) as process:
+        try:
+            yield
+        finally:
+            process.terminate()
 
 
 def arguments_of(program: str, mount: str, home: Path) -> list[str]:
@@ -76,30 +94,61 @@ def test_other_secrets_stay_current(
         silent.bind(("127.0.0.1", 0))
         if fault == "hangs":
             silent.listen()
-        environment = {
-            "HOME": str(tmp_path),
-            "PATH": os.environ["PATH"],
-            "HOLDFAST_ADDR": running.cluster.addresses[0],
-            "HOLDFAST_CACERT": str(running.cluster.ca_file.resolve()),
-            "HOLDFAST_TOKEN": prepare(admin, database, mount),
-        }
-        command = [str(Path(sys.executable).with_name("holdfast")), *arguments_of(program, mount, tmp_path)]
-        stack.callback(stack.enter_context(subprocess.Popen(command, env=environment, cwd=tmp_path)).terminate)
+        token = prepare(admin, database, mount)
+        stack.enter_context(started(running, token, tmp_path, *arguments_of(program, mount, tmp_path)))
         eventually((tmp_path / "login").exists, "the login is written")
-        user, password = (tmp_path / "login").read_text().split()
         url = database.url.replace(str(database.port), str(silent.getsockname()[1]))
         admin.logical.write(
             f"{mount}/config/failing", {**database.config, "connection_url": url, "verify_connection": False}
         )
         expirations = set()
 
-        def is_renewed_twice() -> bool:
-            query = "SELECT rolvaliduntil FROM pg_roles WHERE rolname = current_user"
-            expirations.update(database.sql(query, user=user, password=password))
-            return len(expirations) > 2
+        def is_extended_repeatedly() -> bool:
+            """A replacement counts too, because a slow machine can miss a renewal."""
+            query = "SELECT max(rolvaliduntil) FROM pg_roles WHERE rolname LIKE '%healthy%'"
+            expirations.update(expiration for (expiration,) in database.sql(query) if expiration)
+            return len(expirations) > 3
 
-        eventually(is_renewed_twice, "the login outlives its first TTL and the token's", every_s=0.5)
+        eventually(is_extended_repeatedly, "the healthy login outlives the other's lease", every_s=0.5)
         if program == "agent":
             admin.kv.put("app", {"value": "new"})
             eventually(lambda: (tmp_path / "value").read_text() == "new", "the KV change is written")
         admin.logical.write(f"{mount}/config/failing", database.config)
+
+
+@pytest.mark.mode_difference("agent's deleted secrets")
+def test_deleted_and_denied_secrets_are_reported(running: Running, tmp_path: Path, vault_mode: bool) -> None:
+    names = ("deleted", "denied", "healthy")
+    (port,) = free_ports(1)
+    value = '{{ (secret "secret/%s").Data.data.value }}'
+    templates = [{"destination": name, "contents": value % name + value % "healthy"} for name in names]
+    listener = {"type": "tcp", "address": f"127.0.0.1:{port}", "tls_disable": True, "role": "metrics_only"}
+    listener["agent_api"] = {"enable_health": True}
+    (tmp_path / "agent.json").write_text(json.dumps({"template": templates, "listener": [listener]}))
+    policy = 'path "secret/*" { capabilities = ["read"] }'
+
+    def get(path: str) -> requests.Response:
+        return requests.get(f"http://127.0.0.1:{port}/agent/v1/{path}", timeout=60)
+
+    running.set_vault_mode(enabled=vault_mode)
+    with running.client() as admin:
+        for name in names:
+            admin.kv.put(name, {"value": "1"})
+        admin.logical.write("sys/policies/acl/files", {"policy": policy})
+        token = admin.logical.write("auth/token/create", {"policies": ["files"]}).auth["client_token"]
+        with started(running, token, tmp_path, "agent", "-config=agent.json"):
+            eventually(lambda: (tmp_path / "healthy").exists() and get("health").ok, "all templates are current")
+            admin.kv.delete("deleted")
+            policy += '\npath "secret/data/denied" { capabilities = ["deny"] }'
+            admin.logical.write("sys/policies/acl/files", {"policy": policy})
+            states = ["stale" if vault_mode else "failed", "failed", "current"]
+            health = {"current": False, "login": "current", "templates": states}
+            eventually(lambda: get("health").json() == health, "both faults are reported")
+            admin.kv.put("healthy", {"value": "2"})
+            eventually(lambda: (tmp_path / "healthy").read_text() == "22", "the watch continues")
+            assert [(tmp_path / name).read_text() for name in names[:2]] == ["12" if vault_mode else "11", "11"]
+            assert get("health").status_code == 503
+            metrics = get("metrics?format=prometheus").text
+    assert 'holdfast_agent_template_current{template="1"} 0' in metrics
+    assert "holdfast_agent_login_current 1" in metrics
+    assert not any(name in metrics for name in names)

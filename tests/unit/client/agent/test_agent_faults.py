@@ -2,7 +2,6 @@
 
 import errno
 import logging
-import math
 import os
 import signal
 import socket
@@ -17,6 +16,7 @@ from unittest import mock
 import pytest
 from support.running import eventually
 from support.signals import signal_to_another_thread
+from support.virtual_agent import without_login
 
 from holdfast.client.agent import files, program
 from holdfast.client.agent.agent import Agent
@@ -27,7 +27,6 @@ from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.proto.errors import Unauthenticated, Unavailable
 
 
 def template(path: Path, contents: str, **more: str) -> str:
@@ -64,7 +63,7 @@ def test_agent_stops_immediately_during_outage(tmp_path: Path) -> None:
 def test_a_signal_is_forwarded_whichever_thread_receives_it() -> None:
     settings = read('env_template "A" { contents = "x" }\nexec { command = ["sleep", "30"] }')
     agent = Agent(settings, ClientConfig(token="hfs.t"), os.environ)
-    agent._token_due_s = math.inf
+    without_login(agent)
     with signal_to_another_thread(signal.SIGUSR1, lambda: agent._child._process is not None):
         assert agent.run() == 128 + signal.SIGUSR1
 
@@ -80,17 +79,6 @@ def test_a_signal_that_arrives_while_the_program_starts_is_forwarded(monkeypatch
     monkeypatch.setattr(subprocess, "Popen", interrupted)
     child.have({})
     assert child._process.wait() == -signal.SIGUSR1
-
-
-def test_agent_sends_one_request_per_round_during_outage(tmp_path: Path) -> None:
-    text = "".join(template(tmp_path / name, f"{{{{ secret `db/{name}` }}}}") for name in "abc")
-    agent = Agent(read(text), ClientConfig(token="hfs.t"), {})
-    agent._secrets._client = mock.Mock()
-    agent._secrets._client.logical.read.side_effect = Unavailable("away")
-    for rounds in (1, 2):
-        with pytest.raises(LocalError, match="away"):
-            agent._render_all()
-        assert agent._secrets._client.logical.read.call_count == rounds
 
 
 def test_full_disk_preserves_previous_file_content(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -138,7 +126,8 @@ def test_new_file_permissions_are_reported_once(tmp_path: Path, caplog: pytest.L
     environment = {"A": "1"}
     agent = Agent(read(text), ClientConfig(token="hfs.t"), environment)
     for environment["A"] in "12":
-        agent._render_all()
+        agent._outputs.check_all()
+        agent._render()
     warned = [record.getMessage() for record in caplog.records if record.levelno == logging.WARNING]
     assert len(warned) == 1
     assert "is world-readable" in warned[0]
@@ -153,7 +142,7 @@ def test_template_line_endings_are_preserved(tmp_path: Path) -> None:
     agent = Agent(
         read(f'template {{ source = "{tmp_path}/t" destination = "{tmp_path}/o" }}'), ClientConfig(token="t"), {}
     )
-    agent._render_all()
+    agent._render()
     assert (tmp_path / "o").read_bytes() == b"a\r\nc\r\nb\r\n"
 
 
@@ -164,31 +153,13 @@ def test_config_is_read_in_any_editor_encoding(tmp_path: Path, encoding: str) ->
     assert run(["agent", f"-config={tmp_path}/agent.hcl", "-check"], App({"HOLDFAST_TOKEN": "t"}, home=tmp_path)) == 0
 
 
-def test_signals_and_rejections_reach_listeners_and_auto_auth(tmp_path: Path) -> None:
+def test_sighup_reloads_the_listeners(tmp_path: Path) -> None:
     agent = Agent(read(template(tmp_path / "a", "a")), ClientConfig(token="t"), {})
     agent._proxy = mock.Mock()
-    agent._token_due_s = float("inf")
+    without_login(agent)
     agent._signalled(signal.SIGHUP, None)
     agent._run_once()
     agent._proxy.reload.assert_called_once_with()
-    agent._failures = 1
-    agent._on_token_invalid()
-    assert agent._token_due_s == float("inf"), "a login that fails is not tried again for each request"
-    agent._failures = 0
-    agent._on_token_invalid()
-    assert agent._token_due_s == 0
-
-
-def test_token_that_expired_during_outage_is_replaced(tmp_path: Path) -> None:
-    text = f'auto_auth {{ method "token_file" {{ config = {{ token_file_path = "{tmp_path}/t" }} }} }}\n'
-    agent = Agent(read(text + template(tmp_path / "a", "a")), ClientConfig(), {})
-    agent._login, agent._client, agent._token_s = mock.Mock(), mock.Mock(token="old"), 60.0
-    agent._login.log_in.return_value = {"client_token": "new", "lease_duration": 60, "renewable": True}
-    agent._client.logical.write.side_effect = [Unavailable("away"), Unauthenticated("gone")]
-    agent._run_once()
-    assert (agent._client.token, agent._failures, (tmp_path / "a").exists()) == ("old", 1, False)
-    agent._run_once()
-    assert (agent._client.token, agent._failures, (tmp_path / "a").read_text()) == ("new", 0, "a")
 
 
 @pytest.mark.usefixtures("_signals")

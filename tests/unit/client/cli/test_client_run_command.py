@@ -11,13 +11,14 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
+from support.running import eventually
 from support.signals import signal_to_another_thread
+from support.virtual_agent import Cluster
 
 from holdfast.client import renewal
-from holdfast.client.agent import secrets
+from holdfast.client.agent import secrets, watches
 from holdfast.client.cli import run
-from holdfast.client.results import KvEventKind
-from holdfast.common.clock import elapsed_s
+from holdfast.client.results import KvEventKind, LogicalResponse
 from holdfast.proto.errors import OutcomeUnknown, Overloaded, PermissionDenied, Unavailable
 
 
@@ -27,7 +28,7 @@ def kept() -> run._Supervisor:
 
 
 def test_watch_restarts_program_on_change(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(secrets, "RETRY_S", 0.01)
+    monkeypatch.setattr(watches, "RETRY_S", 0.01)
     client, over, changed = mock.MagicMock(), threading.Event(), list[tuple[str, str]]()
 
     def events() -> Iterator[mock.Mock]:
@@ -41,7 +42,8 @@ def test_watch_restarts_program_on_change(monkeypatch: pytest.MonkeyPatch) -> No
     client.kv.watch.return_value.__enter__.return_value.events = events
     secrets.Watches(client, changed.append).watch({("secret", "app")})
     assert over.wait(30)
-    assert (changed, client.kv.watch.call_count) == ([("secret", "app")], 3)
+    eventually(lambda: len(changed) == 2, "the start and the end of the watch cause a read")
+    assert (set(changed), client.kv.watch.call_count) == ({("secret", "app")}, 3)
 
 
 def test_all_secrets_of_a_mount_are_watched() -> None:
@@ -64,14 +66,19 @@ def test_all_secrets_of_a_mount_are_watched() -> None:
 @pytest.mark.parametrize(
     ("error", "again_s"), [(Unavailable("away"), run.AGAIN_S), (PermissionDenied("no"), run.REJECTED_S)]
 )
-def test_failed_read_after_change_is_retried(
-    kept: run._Supervisor, monkeypatch: pytest.MonkeyPatch, error: Exception, again_s: float
-) -> None:
-    monkeypatch.setattr(run, "elapsed_s", lambda: 100.0)
-    kept._read = mock.Mock(side_effect=[error, {"A": "2"}])
+def test_failed_read_is_reported_and_retried(kept: run._Supervisor, error: Exception, again_s: float) -> None:
+    cluster = Cluster(**{"kv/app": LogicalResponse({"A": "1"})})
+    kept._secrets = cluster.secrets(backoff=run.BACKOFF)
+    kept._read = lambda: dict(kept._secrets.fields("kv", "app", versioned=False))
+    assert kept._refresh({}) == {"A": "1"}
+    cluster.answers["kv/app"] = error
+    cluster.now = 300
     assert kept._refresh({"A": "1"}) == {"A": "1"}
-    assert kept._retry_at_s == 100 + again_s
+    assert kept._secrets.due_s == 300 + again_s
+    cluster.answers["kv/app"] = LogicalResponse({"A": "2"})
+    cluster.now += again_s
     assert kept._refresh({"A": "1"}) == {"A": "2"}
+    kept._app.caution.assert_called_once()
 
 
 @pytest.fixture
@@ -116,7 +123,6 @@ def test_program_exit_does_not_wait_for_cluster(tmp_path: Path) -> None:
 def test_a_signal_is_forwarded_whichever_thread_receives_it() -> None:
     app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=math.inf)
     supervisor = run._Supervisor(app, known, dict, threading.Event(), ["sleep", "30"], "ignore")
-    supervisor._retry_at_s = elapsed_s() + 3600
     with signal_to_another_thread(signal.SIGTERM, lambda: supervisor._process is not None):
         assert supervisor.run_until_exit({}) == -signal.SIGTERM
 
@@ -127,7 +133,6 @@ def test_sandbox_may_lack_optional_features(monkeypatch: pytest.MonkeyPatch) -> 
         monkeypatch.setattr(os, call, mock.Mock(side_effect=OSError(errno.ENOSYS, "Function not implemented")))
     app, known = mock.Mock(environment=os.environ), mock.Mock(due_s=math.inf)
     kept = run._Supervisor(app, known, dict, threading.Event(), ["sh", "-c", "exit 3"], "ignore")
-    kept._retry_at_s = elapsed_s() + 3600
     assert kept.run_until_exit({}) == 3
 
 

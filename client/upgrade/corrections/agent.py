@@ -1,0 +1,25 @@
+"""Corrections of `holdfast agent` and `holdfast run`."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="agent's last good values",
+        change="While a secret is unavailable, `holdfast agent` and `holdfast run` use its last good value, so that the"
+        " secrets beside it are still replaced. In Vault mode, they also do so for a deleted secret. The value is used"
+        " until it expires, or otherwise for 24 hours, and never after a denial",
+        action="Set `stale_secret_limit` in the agent's `template_config` for another limit",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="agent's commands",
+        change="`holdfast agent` renews leases and writes files while a template's command runs. The commands of"
+        " separate changes can overlap, but a command never overlaps itself",
+        action="Use a lock, such as `flock`, in different commands that must not overlap",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+)

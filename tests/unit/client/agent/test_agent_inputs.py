@@ -1,0 +1,244 @@
+"""The agent's token, secrets, commands and program do not wait for each other, in virtual time."""
+
+import itertools
+import os
+import threading
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from support.running import eventually
+from support.virtual_agent import Cluster, lease, passwords, settle
+
+from holdfast.client.agent.schedule import State
+from holdfast.client.local_errors import LocalError
+from holdfast.client.results import LogicalResponse
+from holdfast.proto.errors import (
+    FailedPrecondition,
+    HoldfastError,
+    NamespaceLocked,
+    NotFound,
+    PermissionDenied,
+    Unauthenticated,
+    Unavailable,
+)
+
+AUTO_AUTH = {"method": {"type": "token_file", "config": {"token_file_path": "unused"}}}
+RENEW_SELF = "auth/token/renew-self"
+RENEW = "sys/leases/renew"
+
+
+def token(ttl_s: int, name: str = "t", *, renewable: bool = True) -> LogicalResponse:
+    return LogicalResponse(None, auth={"client_token": name, "lease_duration": ttl_s, "renewable": renewable})
+
+
+def static(password: str) -> LogicalResponse:
+    return LogicalResponse({"password": password})
+
+
+def numbered_leases() -> Callable[[], LogicalResponse]:
+    """Return a source of leases that are replaced every 90 seconds."""
+    numbers = itertools.count()
+    return lambda: replace(lease(100, password=str(next(numbers))), renewable=False)
+
+
+@pytest.fixture
+def release() -> Iterator[threading.Event]:
+    event = threading.Event()
+    yield event
+    event.set()
+
+
+def test_failing_secret_delays_no_renewal(tmp_path: Path) -> None:
+    answers = {"db/down": Unavailable("down"), "db/up": lease(3), RENEW: lease(3), RENEW_SELF: token(6)}
+    cluster = Cluster(login=token(6), **answers)
+    agent = cluster.agent(passwords(tmp_path / "a", "down"), passwords(tmp_path / "b", "up"), auto_auth=AUTO_AUTH)
+    cluster.run(agent, 101)
+    assert [cluster.count(path) for path in ("login", "db/up", RENEW, RENEW_SELF)] == [1, 1, 50, 25]
+    assert cluster.count("db/down") <= 8
+    assert agent._health.templates == [State.FAILED, State.CURRENT]
+
+
+def test_token_does_not_share_the_backoff_of_a_template(tmp_path: Path) -> None:
+    cluster = Cluster(login=token(300), **{RENEW_SELF: Unavailable("no leader")})
+    agent = cluster.agent(passwords(tmp_path / "a", "missing"), auto_auth=AUTO_AUTH)
+    cluster.run(agent, 200)
+    assert agent._health.login is State.STALE
+    cluster.answers[RENEW_SELF] = token(300)
+    cluster.run(agent, 201)
+    assert agent._health.login is State.CURRENT
+
+
+def test_hanging_token_renewal_delays_no_lease(tmp_path: Path, release: threading.Event) -> None:
+    cluster = Cluster(login=token(90), **{RENEW_SELF: release.wait, "db/up": lease(3), RENEW: lease(3)})
+    agent = cluster.agent(passwords(tmp_path / "a", "up"), auto_auth=AUTO_AUTH)
+    settle(agent)
+    cluster.run(agent, 81, "token")
+    assert (cluster.count(RENEW), agent._health.login) == (40, State.STALE)
+
+
+def test_token_that_expired_during_outage_is_replaced(tmp_path: Path) -> None:
+    cluster = Cluster(login=token(60, "old"), **{RENEW_SELF: Unavailable("away"), "db/a": numbered_leases()})
+    agent = cluster.agent(passwords(tmp_path / "a", "a"), auto_auth=AUTO_AUTH)
+    cluster.run(agent, 200)
+    assert (agent._health.login, (tmp_path / "a").read_text()) == (State.FAILED, "0")
+    cluster.answers |= {RENEW_SELF: Unauthenticated("gone"), "login": token(600, "new")}
+    cluster.run(agent, 260)
+    assert (cluster.client.token, agent._health.is_current, (tmp_path / "a").read_text()) == ("new", True, "1")
+
+
+@pytest.mark.parametrize("is_valid", [True, False])
+def test_rejections_cause_no_flood_of_logins(tmp_path: Path, *, is_valid: bool) -> None:
+    lookup = LogicalResponse({"ttl": 900}) if is_valid else Unauthenticated("used up")
+    cluster = Cluster(login=token(900, renewable=False), **{"auth/token/lookup-self": lookup})
+    agent = cluster.agent(passwords(tmp_path / "a"), auto_auth=AUTO_AUTH)
+    for now_s in range(100):
+        cluster.run(agent, now_s)
+        agent._on_token_invalid()
+    assert cluster.count("login") in ([1] if is_valid else range(5, 12))
+
+
+@pytest.mark.parametrize(
+    ("error", "in_vault_mode", "is_used"),
+    [
+        (Unavailable("down"), False, True),
+        (NotFound("deleted"), True, True),
+        (NotFound("deleted"), False, False),
+        (PermissionDenied("denied"), True, False),
+        (NamespaceLocked("locked"), True, False),
+        (FailedPrecondition("its key is disabled"), True, False),
+    ],
+)
+def test_last_good_value_is_used_until_its_limit(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, error: HoldfastError, *, in_vault_mode: bool, is_used: bool
+) -> None:
+    cluster = Cluster(**{"db/static": static("s"), "db/login": numbered_leases()})
+    limits = {"static_secret_render_interval": "10s", "stale_secret_limit": "150s"}
+    template = passwords(tmp_path / "a", "static", "login")
+    agent = cluster.agent(template, vault_mode=in_vault_mode, template_config=limits)
+    settle(agent)
+    cluster.answers["db/static"] = error
+    cluster.run(agent, 20)
+    cluster.answers["db/static"] = Unavailable("a later outage")
+    cluster.run(agent, 100)
+    assert agent._health.templates == [State.STALE if is_used else State.FAILED]
+    assert ("last good value, for at most 150 s" in caplog.text) is is_used
+    cluster.run(agent, 200)
+    assert ((tmp_path / "a").read_text(), agent._health.templates) == ("s1" if is_used else "s0", [State.FAILED])
+    cluster.answers["db/static"] = static("s")
+    cluster.run(agent, 260)
+    assert ((tmp_path / "a").read_text(), agent._health.is_current) == ("s2", True)
+
+
+def test_expired_lease_is_not_rendered_again(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/failing": lease(120), "db/login": numbered_leases(), RENEW: Unavailable("down")})
+    agent = cluster.agent(passwords(tmp_path / "a", "failing", "login"))
+    settle(agent)
+    cluster.answers["db/failing"] = Unavailable("down")
+    cluster.run(agent, 400)
+    assert (tmp_path / "a").read_text() == "x1"
+
+
+def test_agent_exits_after_the_retries_of_one_secret(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/up": lease(3), RENEW: lease(3)})
+    templates = [passwords(tmp_path / name, name) for name in ("none", "up")]
+    settings = {"template_config": {"exit_on_retry_failure": True}, "vault": {"retry": {"num_retries": 4}}}
+    with pytest.raises(LocalError, match="/none: line 1: secret: none"):
+        cluster.run(cluster.agent(*templates, **settings), 100)
+    assert (cluster.count("db/none"), (tmp_path / "up").read_text()) == (5, "x")
+
+
+def test_slow_request_is_neither_a_failure_nor_a_success(tmp_path: Path, release: threading.Event) -> None:
+    cluster = Cluster(**{"db/slow": lambda: release.wait() and lease(90), "db/fast": lease(90)})
+    templates = [passwords(tmp_path / name, name, command=f"echo >> {tmp_path}/runs") for name in ("slow", "fast")]
+    agent = cluster.agent(*templates, exit_after_auth=True)
+    cluster.run(agent, 20, "db/slow")
+    agent._report_status()
+    assert (agent._reported_status, os.listdir(tmp_path)) == ("", ["fast"])
+    release.set()
+    assert settle(agent) == 0
+    assert (cluster.count("db/slow"), (tmp_path / "runs").read_text()) == (1, "\n")
+
+
+@pytest.mark.parametrize("names", [("slow", "fast"), ("fast", "slow")])
+def test_file_that_two_templates_write_stays_whole(tmp_path: Path, names: tuple[str, str]) -> None:
+    bundle = tmp_path / "bundle"
+    templates = [
+        {
+            "contents": f'{{{{ (secret "db/{name}").Data.password | writeToFile "{bundle}" "" "" "0600" "{flag}" }}}}',
+            "destination": f"{tmp_path}/{name}",
+        }
+        for name, flag in zip(names, ("", "append"), strict=True)
+    ]
+    cluster = Cluster(**{"db/slow": lease(30), "db/fast": lease(9000)})
+    agent = cluster.agent(*templates)
+    settle(agent)
+    cluster.answers["db/slow"] = Unavailable("down")
+    cluster.run(agent, 100)
+    assert bundle.read_text() == "xx"
+    cluster.answers["db/slow"] = static("y")
+    cluster.run(agent, 200)
+    assert sorted(bundle.read_text()) == ["x", "y"]
+
+
+def test_slow_command_delays_no_renewal_and_never_overlaps_itself(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/login": numbered_leases(), "db/up": lease(30), RENEW: lease(30)})
+    command = f"cd {tmp_path}; echo start >> runs; until [ -e gate ]; do sleep 0.05; done; cat a >> runs"
+    agent = cluster.agent(passwords(tmp_path / "a", "login", "up", command=command, command_timeout="5m"))
+    try:
+        cluster.run(agent, 201, "commands")
+    finally:
+        (tmp_path / "gate").touch()
+    agent._commands.finish()
+    assert (cluster.count(RENEW), (tmp_path / "runs").read_text()) == (10, "start\n2x" * 2)
+
+
+def test_secrets_that_change_together_cause_one_reload_in_order(tmp_path: Path) -> None:
+    cluster = Cluster(**{f"db/{name}": numbered_leases() for name in "abc"})
+    templates = [
+        passwords(tmp_path / name, name, command=f"printf {service} >> {tmp_path}/runs")
+        for name, service in zip("abc", "112", strict=True)
+    ]
+    cluster.run(cluster.agent(*templates), 100)
+    assert (tmp_path / "runs").read_text() == "1212"
+
+
+def test_slow_restart_delays_no_renewal_and_ends_during_an_outage(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/login": numbered_leases(), "db/up": lease(30), RENEW: lease(30)})
+    script = f"cd {tmp_path}; trap '' TERM; echo $A >> runs; until [ -e gate ]; do sleep 0.05; done"
+    variables = {"A": {"contents": passwords(tmp_path, "login", "up")["contents"]}}
+    agent = cluster.agent(env_template=variables, exec={"command": ["/bin/sh", "-c", script]})
+    try:
+        settle(agent)
+        eventually((tmp_path / "runs").exists, "the program starts")
+        cluster.run(agent, 100)
+        cluster.answers["db/login"] = Unavailable("down")
+        cluster.run(agent, 201)
+    finally:
+        (tmp_path / "gate").touch()
+    eventually(lambda: agent._run_once() == 0, "the second program exits")
+    assert (cluster.count(RENEW), (tmp_path / "runs").read_text()) == (10, "0x\n1x\n")
+
+
+@pytest.mark.parametrize(("vault_timing", "texts"), [(True, ["a 1000", "b 1135"]), (False, ["a 1120", "a 1120"])])
+def test_vault_timing_follows_ttl_and_ignores_the_clock(
+    tmp_path: Path, texts: list[str], *, vault_timing: bool
+) -> None:
+    cluster = Cluster()
+    template = passwords(tmp_path / "a", "static")
+    template["contents"] += ' {{ timestamp "unix" }}'
+    agent = cluster.agent(template, template_config={"vault_timing": vault_timing})
+    for password, until_s, text in zip("ab", (130, 140), texts, strict=True):
+        cluster.answers["db/static"] = replace(static(password), lease_duration_s=10)
+        cluster.run(agent, until_s)
+        assert (tmp_path / "a").read_text() == text
+
+
+def test_removed_destination_is_written_again(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/static": static("s")})
+    agent = cluster.agent(passwords(tmp_path / "a", "static"))
+    settle(agent)
+    (tmp_path / "a").unlink()
+    cluster.run(agent, 60)
+    assert (tmp_path / "a").read_text() == "s"
