@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from holdfast.benchmarks.agent import agent
 from holdfast.benchmarks.audit_search import audit_search
 from holdfast.benchmarks.browsing import browse
 from holdfast.benchmarks.calls.command import calls
@@ -41,6 +42,7 @@ def main() -> None:
       holdfast-bench browse
       holdfast-bench requests
       holdfast-bench events
+      holdfast-bench agent
       holdfast-bench stalls
       holdfast-bench isolation
       holdfast-bench audit-search
@@ -63,6 +65,7 @@ main.add_command(consensus)
 main.add_command(overload)
 main.add_command(replication)
 main.add_command(events)
+main.add_command(agent)
 main.add_command(stalls)
 main.add_command(isolation)
 main.add_command(audit_search)
