@@ -30,7 +30,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -189,6 +189,18 @@ compare-ca-histories: dev ## run SEEDS=200 random histories of CAs and revocatio
 mutants-ca-histories: SEED =
 mutants-ca-histories: dev ## inject known chain and revocation faults, and check that compare-ca-histories finds each from random seeds (SEED=17 starts there)
 	@PYTHONPATH=tests $(BIN)/python -m mutants.ca_histories $(SEED)
+
+simulate-agent: SEEDS = 2000
+simulate-agent: dev ## break one input of the agent's schedule in virtual time, for SEEDS=2000 (SEEDS=17:17 repeats seed 17)
+	@HOLDFAST_AGENT_SEEDS=$(SEEDS) $(PYTEST) tests/property/client/test_agent_schedule.py
+
+compare-agents: SEEDS = 6
+compare-agents: dev ## run random configurations with a broken input under the agent and real Vault Agent, five for each of SEEDS=6
+	@HOLDFAST_AGENT_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m slow tests/integration/client/agent/test_agent_over_time_against_vault.py
+
+mutants-agent: SEED =
+mutants-agent: dev ## inject known faults into the agent, and check that random configurations find each (SEED=17 starts there)
+	@PYTHONPATH=tests $(BIN)/python -m mutants.agent_comparison $(SEED)
 
 compare-releases: SEEDS = 10
 compare-releases: dev ## compare the build's behavior with the last release's for SEEDS=10 (SEEDS=17:17 AREAS="kv pki" repeats a part; OLDER=0.5.0 NEWER=0.6.0)

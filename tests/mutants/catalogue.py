@@ -1,6 +1,7 @@
 """All mutants."""
 
 from mutants import (
+    agent,
     authorities,
     azure_guarantees,
     azure_vaults,
@@ -44,6 +45,7 @@ from mutants import (
 from mutants.mutant import Mutant
 
 MUTANTS: tuple[Mutant, ...] = (
+    *agent.MUTANTS,
     *elections.MUTANTS,
     *leases.MUTANTS,
     *logins.MUTANTS,

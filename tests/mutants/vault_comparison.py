@@ -25,14 +25,14 @@ _TESTS = ("--no-skips", "tests/integration/differential/test_histories.py", "-k"
 _NODE_MODULES = "tests/clients/node/node_modules"
 
 
-def is_found(copy: Copy, mutant: Mutant, tests: tuple[str, ...] = _TESTS) -> bool:
-    """Run seeds until one fails, and print the result."""
+def is_found(copy: Copy, mutant: Mutant, tests: tuple[str, ...] = _TESTS, *, options: tuple[str, ...] = ()) -> bool:
+    """Run seeds until one fails, and print the result. options: for pytest, with and without the mutant."""
     with copy.mutated(mutant):
-        test = copy.first_failure(tests, BASELINE_TIMEOUT_S)
+        test = copy.first_failure((*options, *tests), BASELINE_TIMEOUT_S)
     if not test:
         print(f"{mutant.name}: SURVIVED {SEEDS_MAX} seeds", flush=True)
         return False
-    if copy.first_failure((test,)):
+    if copy.first_failure((*options, test)):
         print(f"{mutant.name}: NO VERDICT, because {test} also fails without it:\n{copy.output}", flush=True)
         return False
     print(f"{mutant.name}: found by {test.rpartition('::')[2]}", flush=True)

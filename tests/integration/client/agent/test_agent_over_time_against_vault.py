@@ -1,0 +1,41 @@
+"""Generated configurations with one broken input, under both agents and `holdfast run`: `make compare-agents`."""
+
+import itertools
+import os
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+from support.agent_comparison import FAULTS, Trial, generate
+from support.running import running_cluster
+from support.servers.postgres import postgres
+
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]
+
+_FIRST, _, _LAST = os.environ.get("HOLDFAST_AGENT_SEEDS", "1").rpartition(":")
+SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_other_credentials_keep_working_without_more_reloads(seed: int, tmp_path: Path) -> None:
+    """A seed has one configuration for each fault. They run concurrently, because they mostly wait."""
+    in_vault_mode = seed % 2 == 1
+    cases = [generate(seed * len(FAULTS) + offset, vault_mode=in_vault_mode) for offset in range(len(FAULTS))]
+    with postgres() as database, running_cluster(1) as running, running.client(timeout_s=120) as admin:
+        running.set_vault_mode(enabled=in_vault_mode)
+        groups = [
+            [Trial(case, program, running, admin, database, tmp_path) for program in ("vault", "holdfast", "run")]
+            for case in cases
+        ]
+        trials = list(itertools.chain(*groups))
+        with ThreadPoolExecutor(len(trials)) as threads:
+            list(threads.map(Trial.run, trials))
+    for group in groups:
+        print(f"\n{group[0].case}")
+        for trial in group:
+            print(f"  {trial.program}: problems {trial.problems}, reloads {trial.reloads}")
+    for vault, holdfast, run in groups:
+        assert (holdfast.problems, run.problems) == ({}, {}), holdfast.case
+        assert not vault.problems, f"the control failed: {vault.case}"
+        assert all(0 < count <= vault.reloads[index] for index, count in holdfast.reloads.items()), holdfast.case

@@ -1,0 +1,31 @@
+"""Checks that random configurations find known faults of the agent: `make mutants-agent`."""
+
+import argparse
+import os
+import secrets
+import sys
+import tempfile
+from pathlib import Path
+
+from mutants.agent import MUTANTS, SHARED_OUTAGE
+from mutants.run import Copy
+from mutants.vault_comparison import SEEDS_MAX, is_found
+
+_COMPARISON = ("--no-skips", "tests/integration/client/agent/test_agent_over_time_against_vault.py")
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("seed", type=int, nargs="?", default=secrets.randbelow(10**6), help="default: random")
+    first = parser.parse_args().seed
+    print(f"searching from SEED={first}", flush=True)
+    os.environ["HOLDFAST_AGENT_SEEDS"] = f"{first}:{first + SEEDS_MAX - 1}"
+    with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
+        copy = Copy(Path(folder), seeds=0)
+        results = [is_found(copy, mutant, mutant.tests) for mutant in MUTANTS]
+        results.append(is_found(copy, SHARED_OUTAGE, _COMPARISON, options=("-m", "exhaustive")))
+    return 0 if all(results) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
