@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from http import HTTPStatus
@@ -16,7 +16,7 @@ from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import answer
 from holdfast.core.plugin.presentation import Format, Reference
 from holdfast.core.plugin.records import find
-from holdfast.engines.transform import templates, tokens
+from holdfast.engines.transform import history, templates, tokens
 from holdfast.engines.transform.ff1 import Ff1
 from holdfast.engines.transform.records import (
     GENERATED,
@@ -24,6 +24,7 @@ from holdfast.engines.transform.records import (
     MASKING,
     SUPPLIED,
     TOKENIZATION,
+    Encoding,
     Key,
     Role,
     Template,
@@ -31,7 +32,12 @@ from holdfast.engines.transform.records import (
     alphabet_of,
     template_of,
 )
-from holdfast.engines.transform.reversibility import find_format_problem, has_uncaptured_data
+from holdfast.engines.transform.reversibility import (
+    LENGTH_MAX,
+    EncodingComparison,
+    find_format_problem,
+    has_uncaptured_data,
+)
 from holdfast.engines.transform.tokens import TokenStore
 from holdfast.proto.errors import InvalidArgument
 
@@ -40,11 +46,6 @@ _VALUE_BYTES_MAX = 4096
 _ENCODED_BYTES_MAX = 2 * _VALUE_BYTES_MAX
 """An encrypted character can have more bytes than its original."""
 
-_LENGTH_MAX = 256
-"""The maximum number of characters to encrypt. The cost is quadratic in the length."""
-
-_STEPS_MAX = 200
-"""The maximum number of times to re-encrypt a value until it matches its pattern (cycle walking)."""
 
 _YIELD_EVERY = 10
 """How many values to process before yielding to the event loop."""
@@ -107,6 +108,7 @@ class _BatchContext:
     role: Role
     loaded: dict[str, tuple[Transformation, Key]]
     ciphers: dict[str, Ff1]
+    comparisons: dict[str, EncodingComparison | None]
     warnings: set[str]
     count: int = 0
     rejection: str = ""
@@ -164,7 +166,7 @@ def _batch_handler(
         role = await find(view, f"role/{ctx.fields['role']}", Role) if "/" not in ctx.fields["role"] else None
         if role is None:
             raise InvalidArgument("the role does not exist: create it at role/<name>", field="role")
-        work = _BatchContext(ctx, view, role, loaded={}, ciphers={}, warnings=set())
+        work = _BatchContext(ctx, view, role, loaded={}, ciphers={}, comparisons={}, warnings=set())
         about = next(iter(fields))
 
         async def one(item: Mapping[str, Any]) -> dict[str, Any]:
@@ -205,14 +207,33 @@ async def _encode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any
         tweak = work.ctx.random_bytes(TWEAK_BYTES)
         added["tweak"] = base64.b64encode(tweak).decode()
     cipher = await _cipher(work, name, template.alphabet, key, text)
-    whole, groups = _cycle_walk(template.pattern, item["value"], spans, text, lambda one: cipher.encrypt(one, tweak))
+    whole, groups = templates.cycle_walk(
+        template.pattern, item["value"], spans, text, lambda one: cipher.encrypt(one, tweak)
+    )
     if template.encode_format:
         formatted = templates.expand_format(template.pattern, template.encode_format, groups)
         if formatted != whole:
             alphabet = await alphabet_of(work.view, template.alphabet)
             _check_formatted(template, alphabet, item["value"], formatted, lambda one: cipher.decrypt(one, tweak))
         whole = formatted
+    await _check_unambiguous(work, name, template, whole, tweak)
     return {"encoded_value": whole, **added}
+
+
+async def _check_unambiguous(work: _BatchContext, name: str, template: Template, encoded: str, tweak: bytes) -> None:
+    """Raise InvalidArgument if an earlier template of the transformation decodes a value differently."""
+    if name not in work.comparisons:
+        _, key = work.loaded[name]
+        current = Encoding(template.pattern, await alphabet_of(work.view, template.alphabet))
+        earlier = await history.load_earlier(work.view, name, current)
+        work.comparisons[name] = EncodingComparison(key.secret, current, earlier) if earlier else None
+    comparison = work.comparisons[name]
+    if comparison is not None and comparison.is_ambiguous(encoded, tweak):
+        raise InvalidArgument(
+            "the encoded value is ambiguous, because an earlier template of this transformation decodes it differently:"
+            " restore that template's pattern and alphabet, and use another transformation for the new ones",
+            field="value",
+        )
 
 
 def _check_formatted(
@@ -225,7 +246,7 @@ def _check_formatted(
             "the template's pattern does not match its encode_format, so the result could not be decoded"
         )
     spans, text = templates.extract_groups(pattern, formatted)
-    decoded, groups = _cycle_walk(pattern, formatted, spans, text, decrypt)
+    decoded, groups = templates.cycle_walk(pattern, formatted, spans, text, decrypt)
     is_intact = "".join(groups) == templates.extract_groups(pattern, value)[1]
     if is_intact and has_uncaptured_data(pattern, alphabet):
         is_intact = [one for one in decoded if one in alphabet] == [one for one in value if one in alphabet]
@@ -252,7 +273,10 @@ async def _decode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any
         if problem := find_format_problem(template.pattern, template.encode_format, alphabet):
             work.warnings.add(f"the values of {name} may differ from their originals: its template's {problem}")
     cipher = await _cipher(work, name, template.alphabet, key, text)
-    whole, groups = _cycle_walk(template.pattern, item["value"], spans, text, lambda one: cipher.decrypt(one, tweak))
+    whole, groups = templates.cycle_walk(
+        template.pattern, item["value"], spans, text, lambda one: cipher.decrypt(one, tweak)
+    )
+    await _check_unambiguous(work, name, template, item["value"], tweak)
     if format_name := work.ctx.fields.get("decode_format"):
         if format_name not in template.decode_formats:
             raise InvalidArgument("the template has no such decode format", field="decode_format")
@@ -260,29 +284,10 @@ async def _decode(work: _BatchContext, item: Mapping[str, Any]) -> dict[str, Any
     return {"decoded_value": whole}
 
 
-def _cycle_walk(
-    pattern: str, value: str, spans: Sequence[tuple[int, int]], text: str, step: Callable[[str], str]
-) -> tuple[str, list[str]]:
-    """Apply `step` to the capture groups, and return the new value and its groups.
-
-    The pattern may be stricter than the alphabet (no leading zero, for example), so repeat the step until the pattern
-    matches (cycle walking). This ensures that every encoded value can be decoded.
-    """
-    for _ in range(_STEPS_MAX):
-        text = step(text)
-        whole, groups = templates.replace_groups(value, spans, text)
-        if templates.matches_spans(pattern, whole, spans):
-            return whole, groups
-    raise InvalidArgument(
-        "the template's pattern matches too few strings of its alphabet: use an alphabet of only the"
-        " characters that the pattern matches"
-    )
-
-
 async def _cipher(work: _BatchContext, name: str, alphabet: str, key: Key, text: str) -> Ff1:
-    if len(text) > _LENGTH_MAX:
+    if len(text) > LENGTH_MAX:
         raise InvalidArgument(
-            f"format-preserving encryption supports at most {_LENGTH_MAX} characters: use the transit engine",
+            f"format-preserving encryption supports at most {LENGTH_MAX} characters: use the transit engine",
             field="value",
         )
     if name not in work.ciphers:

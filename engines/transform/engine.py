@@ -31,7 +31,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked
 from holdfast.core.plugin.records import Record, find, save
 from holdfast.engines.transform import encode_decode as coding
-from holdfast.engines.transform import safeguards, templates, tokens
+from holdfast.engines.transform import history, safeguards, templates, tokens
 from holdfast.engines.transform.ff1 import RADIX_MAX
 from holdfast.engines.transform.merging import MERGE_RULES
 from holdfast.engines.transform.records import (
@@ -50,7 +50,6 @@ from holdfast.engines.transform.records import (
     Template,
     Transformation,
     alphabet_of,
-    find_template,
     template_of,
 )
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -346,8 +345,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     folder, _, name = ctx.path.partition("/")
     _check_name(name)
-    if folder in ("template", "alphabet"):
-        await safeguards.check_unused(view, ctx.path)
+    users = await safeguards.find_users(view, ctx.path) if folder in ("template", "alphabet") else []
     if folder == "transformation":
         transformation = await find(view, ctx.path, Transformation)
         if transformation is not None and transformation.type != MASKING and not transformation.deletion_allowed:
@@ -356,9 +354,11 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
                 " deletion_allowed=true first"
             )
         view.delete(f"key/{name}")
+        await history.forget(view, name)
         if transformation is not None and transformation.type == TOKENIZATION:
             view.put(f"gone/{name}", b"")
-    view.delete(ctx.path)
+    async with safeguards.guard_encodings(ctx, view, users):
+        view.delete(ctx.path)
     return Response()
 
 
@@ -388,7 +388,8 @@ async def _write_alphabet(ctx: HandlerContext, view: StorageView) -> Response:
         raise FailedPrecondition(
             "an alphabet cannot be changed, because encoded values could no longer be decoded: create another alphabet"
         )
-    save(view, ctx.path, Alphabet(alphabet=characters))
+    async with safeguards.guard_encodings(ctx, view, await safeguards.find_users(view, ctx.path)):
+        save(view, ctx.path, Alphabet(alphabet=characters))
     return Response()
 
 
@@ -411,14 +412,11 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     after = Template(**sent) if before is None else msgspec.structs.replace(before, **sent)
     templates.check_formats(after.pattern, [after.encode_format, *after.decode_formats.values()])
     await alphabet_of(view, after.alphabet)
-    changes_encoding = before is None or msgspec.structs.replace(before, decode_formats=after.decode_formats) != after
-    if changes_encoding and not is_forced:
-        user = await safeguards.find_user(view, ctx.path)
-        if user or before is None or before.encode_format != after.encode_format:  # masking ignores the format
-            safeguards.check_format(after)
-        if user:
-            await safeguards.check_change(ctx, view, user, before, after)
-    save(view, ctx.path, after)
+    users = await safeguards.find_users(view, ctx.path)
+    if not is_forced and (before is None or (users and before.encode_format != after.encode_format)):
+        await safeguards.check_format(ctx, view, after)
+    async with safeguards.guard_encodings(ctx, view, users, is_forced=is_forced):
+        save(view, ctx.path, after)
     return Response()
 
 
@@ -455,12 +453,12 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     if kind != TOKENIZATION:
         template = await template_of(view, after.template)
         if kind == FPE and not is_forced and (before is None or before.template != after.template):
-            safeguards.check_format(template)
-            if before is not None:
-                await safeguards.check_change(ctx, view, name, await find_template(view, before.template), template)
+            await safeguards.check_format(ctx, view, template)
     if len(after.masking_character[:1]) != 1:
         raise InvalidArgument("masking_character must be one character", field="masking_character")
-    save(view, path, msgspec.structs.replace(after, masking_character=after.masking_character[0]))
+    users = [name] if kind == FPE and before is not None else []
+    async with safeguards.guard_encodings(ctx, view, users, is_forced=is_forced):
+        save(view, path, msgspec.structs.replace(after, masking_character=after.masking_character[0]))
     if before is None and kind != MASKING:
         save(view, f"key/{name}", Key(secret=ctx.random_bytes(32), tweak=ctx.random_bytes(coding.TWEAK_BYTES)))
     return Response()

@@ -26,11 +26,11 @@ from holdfast.core.plugin.merging import (
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
-from holdfast.engines.transform import safeguards, tokens
+from holdfast.engines.transform import history, safeguards, tokens
 from holdfast.engines.transform.records import MASKING, TOKENIZATION, Alphabet, Template, Transformation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition
 
-_FOLDERS = ("transformation/", "key/", "token/")
+_FOLDERS = ("transformation/", "key/", "token/", "history/")
 _BULK = ("token/", "value/", f"{DUE}/")
 _SETTINGS = ("allowed_roles", "deletion_allowed", "max_ttl")
 
@@ -38,7 +38,7 @@ _SETTINGS = ("allowed_roles", "deletion_allowed", "max_ttl")
 async def _split(histories: Histories) -> AsyncIterator[ChangedObject]:
     for name, changed in (await group_records(histories.changed, _FOLDERS)).items():
         other = await find(histories.other, f"transformation/{name}", Transformation)
-        paths = [f"transformation/{name}"] if changed.get(f"key/{name}") else []
+        paths = [f"transformation/{name}", f"history/{name}"] if changed.get(f"key/{name}") else []
         if (
             other
             and other.template
@@ -56,7 +56,7 @@ async def _merge(merge: Merge) -> None:
     other_key = await merge.other.get(f"key/{merge.name}")
     if other is None:
         if serving is not None:
-            _repeat_deletion(merge, serving)
+            await _repeat_deletion(merge, serving)
     elif other_key is None and other.type != MASKING:
         merge.report_deleted_by_serving()
     elif serving is None:
@@ -98,7 +98,7 @@ async def _merge_namesake(
         await _add(merge, merge.context.new_name, disabled, other_key)
 
 
-def _repeat_deletion(merge: Merge, serving: Transformation) -> None:
+async def _repeat_deletion(merge: Merge, serving: Transformation) -> None:
     path = f"transformation/{merge.name}"
     if merge.context.after_restore:
         is_restored = serving.created is msgspec.UNSET or merge.is_from_before_fork(serving.created)
@@ -110,6 +110,7 @@ def _repeat_deletion(merge: Merge, serving: Transformation) -> None:
     elif merge.propose_destruction(serving.created):
         merge.serving.delete(path)
         merge.serving.delete(f"key/{merge.name}")
+        await history.forget(merge.serving, merge.name)
         if serving.type == TOKENIZATION:
             merge.serving.put(f"gone/{merge.name}", b"")
 
@@ -128,6 +129,8 @@ async def _add(merge: Merge, name: str, transformation: Transformation, key: byt
     save(view, f"transformation/{name}", transformation)
     if key is not None:
         view.put(f"key/{name}", key)
+    if encodings := merge.changed.get(f"history/{merge.name}"):
+        view.put(f"history/{name}", encodings)
     async for mark, token in _changed_tokens(merge):
         if _is_valid(merge, token):
             assert token is not None

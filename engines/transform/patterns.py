@@ -29,8 +29,3 @@ def matches(pattern: str, text: str) -> bool | None:
         return compile_pattern(f"(){pattern}").fullmatch(text) is not None
     except InvalidArgument:
         return None
-
-
-def matches_none(character_class: str, alphabet: str) -> bool:
-    """Return whether a literal or class is sure to match no character of an alphabet."""
-    return matches(f"(?s:.*){character_class}(?s:.*)", alphabet) is False

@@ -4,6 +4,7 @@ alphabet/<name>          a set of characters (`Alphabet`)
 template/<name>          which parts of a value are transformed (`Template`)
 transformation/<name>    how values are encoded (`Transformation`)
 key/<name>               a transformation's key (`Key`)
+history/<name>           the encodings that an FPE key had before (`History`)
 role/<name>              the transformations that a client may use (`Role`)
 token/<name>/<hash>      a token's encrypted value (`tokens.py`)
 value/<name>/<hash>/<token hash>   the index from a value to its tokens
@@ -16,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import datetime
 from string import ascii_lowercase, ascii_uppercase, digits
+from typing import NamedTuple
 
 import msgspec
 
@@ -74,6 +76,23 @@ class Key(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return "<Key>"
+
+
+class Encoding(NamedTuple):
+    """What decoding depends on, besides the key and the tweak."""
+
+    pattern: str
+    alphabet: str
+    """Its characters."""
+
+
+class History(msgspec.Struct, frozen=True, kw_only=True):
+    """The encodings that were replaced or deleted, in the order of their first use."""
+
+    format: int = 1
+    key_hash: bytes
+    """Identifies the key, because 0.6.0 leaves this record behind when it deletes a transformation."""
+    encodings: tuple[Encoding, ...]
 
 
 class Role(msgspec.Struct, frozen=True, kw_only=True):

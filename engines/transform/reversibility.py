@@ -6,25 +6,73 @@ FF1 has no integrity check: it decrypts any text of its alphabet. A wrong result
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterator
-from itertools import pairwise
+from collections.abc import Iterator, Sequence
 
-from holdfast.engines.transform.layouts import find_layout
-from holdfast.engines.transform.patterns import TOKEN, matches, matches_none
-from holdfast.engines.transform.templates import compile_pattern, referenced_groups
+from holdfast.engines.transform.examples import generate_examples
+from holdfast.engines.transform.ff1 import Ff1
+from holdfast.engines.transform.patterns import TOKEN, matches
+from holdfast.engines.transform.records import Encoding
+from holdfast.engines.transform.templates import (
+    compile_pattern,
+    cycle_walk,
+    expand_format,
+    extract_groups,
+    referenced_groups,
+)
+from holdfast.proto.errors import InvalidArgument
+
+LENGTH_MAX = 256
+"""The maximum number of characters to encrypt. The cost is quadratic in the length."""
+
+_SAMPLED_MAX = 4
+"""How many earlier encodings supply examples, to limit the cost of a write."""
 
 
-def decodes_alike(before: str, after: str, alphabet: str) -> bool:
-    """Return whether two patterns are sure to decode each value that both match to the same result.
+class EncodingComparison:
+    """Compares what one key decodes with its current encoding and with earlier ones."""
 
-    This must be transitive, because a value may have been encoded several changes ago.
-    """
-    if _normalize(before) == _normalize(after):
-        return True
-    if _captures_alphabet(before, alphabet) and _captures_alphabet(after, alphabet):
-        return True
-    layout = find_layout(before, alphabet)
-    return layout is not None and layout == find_layout(after, alphabet)
+    def __init__(self, secret: bytes, current: Encoding, earlier: Sequence[Encoding]) -> None:
+        self._current = current
+        self._earlier = earlier
+        self._cipher = functools.cache(functools.partial(Ff1, secret))
+
+    def is_ambiguous(self, value: str, tweak: bytes) -> bool:
+        """Return whether the current encoding and an earlier one both decode a value, to different results."""
+
+        @functools.cache
+        def decrypt(alphabet: str, text: str) -> str:
+            return self._cipher(alphabet).decrypt(text, tweak)
+
+        def decode(encoding: Encoding) -> str | None:
+            try:
+                spans, text = extract_groups(encoding.pattern, value)
+                if len(text) > LENGTH_MAX:
+                    return None
+                step = functools.partial(decrypt, encoding.alphabet)
+                return cycle_walk(encoding.pattern, value, spans, text, step)[0]
+            except InvalidArgument:
+                return None
+
+        result = decode(self._current)
+        return result is not None and any(decode(encoding) not in (None, result) for encoding in self._earlier)
+
+
+def has_ambiguous_example(current: Encoding, earlier: tuple[Encoding, ...]) -> bool:
+    """Return whether a sample of values proves that an encoding conflicts with an earlier one."""
+    comparison = EncodingComparison(bytes(32), current, earlier)
+    examples = (value for encoding in (current, *earlier[-_SAMPLED_MAX:]) for value in generate_examples(encoding))
+    return any(comparison.is_ambiguous(value, b"") for value in examples)
+
+
+def has_rearranged_example(encoding: Encoding, encode_format: str) -> bool:
+    """Return whether a sample of values proves that a format turns a value into another that the pattern matches."""
+    regex = compile_pattern(encoding.pattern)
+    for value in generate_examples(encoding):
+        groups = regex.fullmatch(value).groups("")
+        formatted = regex.fullmatch(expand_format(encoding.pattern, encode_format, groups))
+        if formatted is not None and "".join(formatted.groups("")) != "".join(groups):
+            return True
+    return False
 
 
 def keeps_groups(pattern: str, encode_format: str) -> bool:
@@ -50,22 +98,6 @@ def has_uncaptured_data(pattern: str, alphabet: str) -> bool:
     return any(matches(f"(?s:.*){text}(?s:.*){text}(?s:.*)", alphabet) is not False for text in classes)
 
 
-def _captures_alphabet(pattern: str, alphabet: str) -> bool:
-    """Return whether the groups accept the whole alphabet at each position, and nothing outside them accepts any of it.
-
-    Such a pattern encrypts exactly those characters of a value that are in the alphabet, without cycle walking.
-    """
-    kinds = [token.lastgroup for token in TOKEN.finditer(pattern)]
-    if {"unknown", "flagged_open"} & set(kinds):
-        return False
-    if ("close", "repeat") in pairwise(kinds):  # a repeated group captures only its last match
-        return False
-    return all(
-        matches(f"{text}*", alphabet) if is_captured else matches_none(text, alphabet)
-        for text, is_captured in set(_characters(pattern))
-    )
-
-
 def _characters(pattern: str) -> Iterator[tuple[str, bool]]:
     """Yield each literal and class, and whether it is in a capture group."""
     enclosing = []
@@ -77,13 +109,3 @@ def _characters(pattern: str) -> Iterator[tuple[str, bool]]:
                 del enclosing[-1:]
             case "character":
                 yield token[0], "capture" in enclosing
-
-
-def _normalize(pattern: str) -> str:
-    """Return a pattern without its group names and outer anchors, which do not affect a match of the whole value."""
-    tokens = ["(" if token["capture"] else token[0] for token in TOKEN.finditer(pattern)]
-    if tokens[0] in ("^", r"\A"):
-        del tokens[0]
-    if tokens[-1] in ("$", r"\z"):
-        del tokens[-1]
-    return "".join(tokens)

@@ -2,42 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
 
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.records import find
-from holdfast.engines.transform.records import FPE, Template, Transformation, alphabet_of, find_alphabet, find_template
-from holdfast.engines.transform.reversibility import decodes_alike, find_format_problem, keeps_groups
+from holdfast.engines.transform import history
+from holdfast.engines.transform.records import (
+    FPE,
+    Encoding,
+    Template,
+    Transformation,
+    alphabet_of,
+    find_alphabet,
+    find_template,
+)
+from holdfast.engines.transform.reversibility import (
+    find_format_problem,
+    has_ambiguous_example,
+    has_rearranged_example,
+    keeps_groups,
+)
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 
-async def find_user(view: StorageView, path: str) -> str:
-    """Return the name of an FPE transformation that depends on the template or alphabet at a path, or ""."""
+async def find_users(view: StorageView, path: str) -> list[str]:
+    """Return the names of the FPE transformations that depend on the template or alphabet at a path."""
+    users = []
     async for name in scan(view, "transformation"):
         transformation = await find(view, f"transformation/{name}", Transformation)
         if transformation is None or transformation.type != FPE:
             continue
-        if path == f"template/{transformation.template}":
-            return name
         template = await find_template(view, transformation.template) if path.startswith("alphabet/") else None
-        if template is not None and path == f"alphabet/{template.alphabet}":
-            return name
-    return ""
+        if path == (f"template/{transformation.template}" if template is None else f"alphabet/{template.alphabet}"):
+            users.append(name)
+    return users
 
 
 async def check_unused(view: StorageView, path: str) -> None:
-    """Raise FailedPrecondition if a template or alphabet must not be deleted, since another could take its name."""
-    if await view.get(path) is not None and (user := await find_user(view, path)):
+    """Raise FailedPrecondition if an FPE transformation depends on a template or alphabet."""
+    if users := await find_users(view, path):
         raise FailedPrecondition(
-            f"the transformation {user} needs {path} to decode its values: delete the transformation first"
+            f"the transformation {users[0]} needs {path} to decode its values: delete the transformation first"
         )
 
 
-def check_format(template: Template) -> None:
-    """Raise InvalidArgument if an encode_format rearranges the groups. Other losses depend on the encoded value."""
-    if template.encode_format and not keeps_groups(template.pattern, template.encode_format):
+async def check_format(ctx: HandlerContext, view: StorageView, template: Template) -> None:
+    """Raise InvalidArgument if an encode_format rearranges values. Other losses depend on the encoded value."""
+    if not template.encode_format or keeps_groups(template.pattern, template.encode_format):
+        return
+    encoding = Encoding(template.pattern, await alphabet_of(view, template.alphabet))
+    if await ctx.compute(has_rearranged_example, encoding, template.encode_format):
         raise InvalidArgument(
             "encode_format does not have each capture group once, in the pattern's order, so values would not decode to"
             " their originals: correct or clear it",
@@ -45,23 +62,46 @@ def check_format(template: Template) -> None:
         )
 
 
-async def check_change(
-    ctx: HandlerContext, view: StorageView, user: str, before: Template | None, after: Template
-) -> None:
-    """Raise FailedPrecondition if the values of the transformation `user` could decode differently with `after`.
+@asynccontextmanager
+async def guard_encodings(
+    ctx: HandlerContext, view: StorageView, users: Sequence[str], *, is_forced: bool = False
+) -> AsyncIterator[None]:
+    """Record the encodings of the transformations `users` that the block replaces or deletes.
 
-    What was deleted cannot be compared, and is accepted so that the transformation can be repaired.
+    Raises FailedPrecondition if a value is found to decode differently. `encode` and `decode` find the rarer ones.
     """
-    if before is None:
-        return
-    alphabet = await alphabet_of(view, after.alphabet)
-    is_same_alphabet = await find_alphabet(view, before.alphabet) in (None, alphabet)
-    if not (is_same_alphabet and await ctx.compute(decodes_alike, before.pattern, after.pattern, alphabet)):
+    encodings = {name: await _find_encoding(view, name) for name in users}
+    yield
+    for name, before in encodings.items():
+        if is_forced:
+            await history.forget(view, name)
+            continue
+        after = await _find_encoding(view, name)
+        if after == before:
+            continue
+        if before is not None:
+            await history.remember(view, name, before)
+        if after is not None:
+            await _check_encoding(ctx, view, name, after)
+
+
+async def _check_encoding(ctx: HandlerContext, view: StorageView, name: str, encoding: Encoding) -> None:
+    earlier = await history.load_earlier(view, name, encoding)
+    if earlier and await ctx.compute(has_ambiguous_example, encoding, earlier):
+        changed = "pattern" if earlier[-1].alphabet == encoding.alphabet else "alphabet"
         raise FailedPrecondition(
-            f"with this {'pattern' if is_same_alphabet else 'alphabet'}, the existing values of the transformation"
-            f" {user} could decode to other values: create another template and transformation, or set force=true if"
-            " no value depends on the difference (this needs feature level 6)"
+            f"with this {changed}, existing values of the transformation {name} would decode to other values: create"
+            " another template and transformation, or delete this transformation first if it has no values"
         )
+
+
+async def _find_encoding(view: StorageView, name: str) -> Encoding | None:
+    transformation = await find(view, f"transformation/{name}", Transformation)
+    template = None if transformation is None else await find_template(view, transformation.template)
+    if template is None:
+        return None
+    alphabet = await find_alphabet(view, template.alphabet)
+    return None if alphabet is None else Encoding(template.pattern, alphabet)
 
 
 async def _inspect(_: AttentionContext, view: StorageView, name: str) -> AsyncIterator[Item]:

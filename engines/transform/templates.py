@@ -7,13 +7,16 @@ from __future__ import annotations
 
 import functools
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import pairwise
 from typing import Any
 
 import re2
 
 from holdfast.proto.errors import InvalidArgument
+
+_STEPS_MAX = 200
+"""The maximum number of times to re-encrypt a value until it matches its pattern (cycle walking)."""
 
 _GROUP_REFERENCE = re.compile(r"\$(?:(\d+)|\{(\w+)\}|([A-Za-z_]\w*))")
 
@@ -64,6 +67,25 @@ def replace_groups(value: str, spans: Sequence[tuple[int, int]], text: str) -> t
         whole += [value[at:begin], groups[-1]]
         at, taken = end, taken + end - begin
     return "".join([*whole, value[at:]]), groups
+
+
+def cycle_walk(
+    pattern: str, value: str, spans: Sequence[tuple[int, int]], text: str, step: Callable[[str], str]
+) -> tuple[str, list[str]]:
+    """Apply `step` to the capture groups, and return the new value and its groups.
+
+    The pattern may be stricter than the alphabet (no leading zero, for example), so repeat the step until the pattern
+    matches (cycle walking). This ensures that every encoded value can be decoded.
+    """
+    for _ in range(_STEPS_MAX):
+        text = step(text)
+        whole, groups = replace_groups(value, spans, text)
+        if matches_spans(pattern, whole, spans):
+            return whole, groups
+    raise InvalidArgument(
+        "the template's pattern matches too few strings of its alphabet: use an alphabet of only the"
+        " characters that the pattern matches"
+    )
 
 
 def expand_format(pattern: str, format_: str, groups: Sequence[str]) -> str:

@@ -21,7 +21,7 @@ MUTANTS = (
     Mutant(
         "reversals_alphabet_is_replaced",
         "values decode with another alphabet",
-        Edit("engines/transform/engine.py", "_delete", "await safeguards.check_unused(view, ctx.path)", "pass"),
+        Edit("engines/transform/engine.py", "_delete", "await safeguards.find_users(view, ctx.path)", "[]"),
         _TRANSFORM,
     ),
     Mutant(
@@ -29,9 +29,9 @@ MUTANTS = (
         "values decode with other groups",
         Edit(
             "engines/transform/reversibility.py",
-            "decodes_alike",
-            "_normalize(before) == _normalize(after)",
-            "True",
+            "EncodingComparison.is_ambiguous",
+            "result is not None",
+            "False",
         ),
         _TRANSFORM,
     ),

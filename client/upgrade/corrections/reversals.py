@@ -38,7 +38,7 @@ def find_long_lived_tokens(survey: Survey) -> Findings:
 CORRECTIONS = (
     Correction(
         area="FPE formats",
-        change="An `encode_format` that reorders or omits groups is rejected. An existing one decodes as before, with"
+        change="An `encode_format` that rearranges values is rejected. An existing one decodes as before, with"
         " a warning. No format encodes a value that would decode to another",
         action="[Repair the transformations](../secrets-engines/transform.md#unsafe-transformations) that `operator"
         " attention` lists after the upgrade",
@@ -47,15 +47,14 @@ CORRECTIONS = (
     ),
     Correction(
         area="FPE templates",
-        change="The template and alphabet of an FPE transformation cannot be deleted, or changed so that values could"
-        " decode differently. With `tweak_source=generated`, `decode` rejects a missing tweak",
-        action="Delete the transformation first, or see"
-        " [Change a template](../secrets-engines/transform.md#change-a-template)",
+        change="The template and alphabet of an FPE transformation cannot be replaced so that values decode to other"
+        " values. With `tweak_source=generated`, `decode` rejects a missing tweak",
+        action="Use another transformation; see [Change a template](../secrets-engines/transform.md#change-a-template)",
         reason="safety",
         check=_CLIENTS,
         differences=(
             Difference(
-                request=f"({_WRITE}|{_DELETE})transform/(template|alphabet|transformations?|decode)/.*",
+                request=f"{_WRITE}transform/(template|alphabet|transformations?|decode)/.*",
                 field=_OUTCOME,
                 before="20[04]|0",
                 after="400|2",

@@ -11,7 +11,6 @@ from support.node.engines import mounted_node
 from holdfast.core.plugin.records import save
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transform.records import Template
-from holdfast.engines.transform.reversibility import decodes_alike
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 PATTERN = r"(\d{4})-(\d{4})"
@@ -38,23 +37,6 @@ async def reported(node: CoreNode) -> list[tuple[str, str]]:
 
 
 @pytest.mark.parametrize(
-    ("pattern", "is_alike"),
-    [
-        (r"^(?:No\. )?(?P<a>[0-9]{2,})[]()-]?(\p{Nd}+)$", True),
-        (r"(\w{4})\x2d([[:digit:]]{4})|(\d{9})", True),
-        (r"(\d{4})-(\d{3})\d", False),
-        (r"(\d{4})-(\d{3})\x31?(\d?)", False),
-        (r"(\d{4})-(\d{3})\061?(\d?)", False),
-        (r"(\d{4})-(\d{3})\Q1\E?(\d?)", False),
-        (r"([1-9]\d{3})-(\d{4})", False),
-        (r"(?:(\d{2})-?)+(\d{4})", False),
-    ],
-)
-def test_pattern_is_alike_only_if_it_encrypts_the_same_characters(pattern: str, is_alike: bool) -> None:
-    assert decodes_alike(PATTERN, pattern, digits) is is_alike
-
-
-@pytest.mark.parametrize(
     ("before", "after", "value"),
     [
         (r"(\d{4})-(\d{4})-\d{4}", r"(\d{4})[- ]?(\d{4})[- ]?\d{4}", "2718-2818-2845"),
@@ -62,6 +44,9 @@ def test_pattern_is_alike_only_if_it_encrypts_the_same_characters(pattern: str, 
         (r"([1-9]\d{3})-(\d{4})", r"([1-9]\d{3})[-/](\d{4,6})", VALUE),
         (r"([1-4]{1,2})-([5-9]{1,5})", r"([1-4]{1,3})[- ]([5-9]+)", "2-78896"),
         (r"(\d+)-\d+", r"^(\d+)-\d+$", "271828-18"),
+        (r"id(\d{8})", r"(?i)id(\d{8})", "id27182818"),
+        (r"(\d{6})-\d{2}", r"(\d{6})-\d{2}|#\d(\d{7})", "271828-18"),
+        (r"(\d+)-\d+", r"(\d+)-\d+(?: ext\. .*)?", "271828-18"),
     ],
 )
 async def test_harmless_change_of_a_partial_pattern_is_accepted(before: str, after: str, value: str) -> None:
@@ -73,18 +58,33 @@ async def test_harmless_change_of_a_partial_pattern_is_accepted(before: str, aft
     assert decoded == {"decoded_value": value}
 
 
-@pytest.mark.parametrize(
-    ("before", "after"),
-    [
-        (r"(\d+)\d{4}", r"(\d+)\d{3}"),
-        (r"(\d+)-\d+", r"(\d+)\d*-\d"),
-        (r"\w{2}(\d+)", r"X\w{2}(\d+)"),
-        (r"([1-4]{1,2}[5-9]+)", r"([1-4]{1,3}[5-9]+)"),
-        (r"(\d{6})(\d)?\d", r"(\d{6})\d(?:\d)?"),
-    ],
-)
-def test_partial_patterns_that_encrypt_differently_are_not_alike(before: str, after: str) -> None:
-    assert not decodes_alike(before, after, digits)
+@pytest.mark.parametrize("detour", [PATTERN, r"#(\d{9})"])
+@pytest.mark.parametrize("pattern", [r"(\d{4})-(\d{3})\d", r"([1-5]\d{3})-(\d{4})", r"(?:(\d{2})-?)+(\d{4})"])
+async def test_pattern_that_conflicts_with_any_earlier_one_is_rejected(pattern: str, detour: str) -> None:
+    node = await transform_node()
+    await node.ask("update", "transform/template/t", {"pattern": detour})
+    with pytest.raises(FailedPrecondition, match="with this pattern"):
+        await node.ask("update", "transform/template/t", {"pattern": pattern})
+
+
+async def test_rare_conflict_is_rejected_for_its_value_until_the_edit_is_undone() -> None:
+    node = await transform_node()
+    original = {"pattern": r"(\d{16})"}
+    card = "2718281828459045"
+    await node.ask("update", "transform/template/t", original)
+    encoded = (await node.ask("update", "transform/encode/r", {"value": card}))["encoded_value"]
+    for value, route in ((encoded, "decode"), (card, "encode")):
+        await node.ask("update", "transform/template/t", {"pattern": rf"\Q{value[:9]}\E(\d{{7}})"})
+        with pytest.raises(InvalidArgument, match="ambiguous"):
+            await node.ask("update", f"transform/{route}/r", {"value": value})
+    await node.ask("update", "transform/template/t", original)
+    assert await node.ask("update", "transform/decode/r", {"value": encoded}) == {"decoded_value": card}
+
+
+async def test_format_that_cannot_produce_another_value_is_accepted() -> None:
+    node = await transform_node({"type": "masking", "template": "t"})
+    await node.ask("update", "transform/template/t", {"encode_format": "$2-$1"})
+    await node.ask("update", "transform/template/new", {"pattern": PATTERN, "encode_format": "XXXX-$2"})
 
 
 async def test_format_that_reorders_groups_is_rejected() -> None:
@@ -109,24 +109,35 @@ async def test_masking_template_can_gain_a_group_that_its_format_lacks() -> None
     assert await encode(node) == {"value": "****-*8**"}
 
 
-@pytest.mark.parametrize("path", ["alphabet/a", "template/t"])
-async def test_only_fpe_prevents_a_deletion(path: str) -> None:
-    with pytest.raises(FailedPrecondition, match="transformation x needs"):
-        await (await transform_node()).ask("delete", f"transform/{path}")
-    await (await transform_node({"type": "masking", "template": "t"})).ask("delete", f"transform/{path}")
+@pytest.mark.parametrize(
+    ("path", "other"), [("alphabet/a", {"alphabet": digits[::-1]}), ("template/t", {"pattern": r"\d(\d+)-(\d+)"})]
+)
+async def test_deleted_part_can_differ_only_after_its_transformation_is_deleted(path: str, other: Any) -> None:
+    node = await transform_node({**FPE, "deletion_allowed": True})
+    await node.ask("delete", f"transform/{path}")
+    with pytest.raises(FailedPrecondition, match="transformation x would"):
+        await node.ask("update", f"transform/{path}", other)
+    async with edit_mount(node, "transform/") as view:  # as 0.6.0 does, which leaves the history
+        view.delete("transformation/x")
+        view.delete("key/x")
+    await node.ask("update", f"transform/{path}", other)
+    await node.ask("update", "transform/transformation/x", {**FPE, "allowed_roles": "r"})
+    assert await node.ask("update", "transform/decode/r", await encode(node)) == {"decoded_value": VALUE}
 
 
-async def test_deletion_conflicts_with_a_new_transformation() -> None:
+async def test_deletion_is_recorded_for_a_concurrent_new_transformation() -> None:
     node = await transform_node({"type": "tokenization"})
     node.before_write(lambda: node.ask("update", "transform/transformation/new", FPE))
-    with pytest.raises(FailedPrecondition, match="transformation new needs"):
-        await node.ask("delete", "transform/template/t")
+    await node.ask("delete", "transform/template/t")
+    with pytest.raises(FailedPrecondition, match="transformation new would"):
+        await node.ask("update", "transform/template/t", {"pattern": r"\d(\d+)-(\d+)"})
 
 
 async def test_force_undoes_a_change_of_alphabet() -> None:
     node = await transform_node()
     encoded = await encode(node)
-    for alphabet in ("builtin/alphanumeric", "a"):
+    await node.ask("update", "transform/alphabet/b", {"alphabet": digits[::-1]})
+    for alphabet in ("b", "a"):
         with pytest.raises(FailedPrecondition, match="with this alphabet"):
             await node.ask("update", "transform/template/t", {"alphabet": alphabet})
         await node.ask("update", "transform/template/t", {"alphabet": alphabet, "force": True})
@@ -155,8 +166,7 @@ async def test_missing_part_is_listed_until_it_is_written_again(path: str) -> No
     node = await transform_node()
     encoded = await encode(node)
     original = await node.ask("read", f"transform/{path}")
-    async with edit_mount(node, "transform/") as view:
-        view.delete(path)
+    await node.ask("delete", f"transform/{path}")
     assert await reported(node) == [("transform/transformation/x", "irreversible")]
     await node.ask("update", f"transform/{path}", original)
     assert await reported(node) == []
