@@ -22,7 +22,7 @@ from holdfast.storage.transaction import Transaction
 
 async def with_identity(txn: Transaction, token: AuthenticatedToken) -> AuthenticatedToken:
     """Return the token with its entity's policies attached. Raises PermissionDenied like `policies_of`."""
-    if not token.entry.entity_id:
+    if not token.entry.entity_id or token.identity is not None:
         return token
     return dataclasses.replace(token, identity=await cached_policies_of(txn, token.scope, token.entry.entity_id))
 

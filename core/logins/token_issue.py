@@ -42,7 +42,7 @@ async def resolve_entity(
         raise FailedPrecondition(
             "an auth method cannot issue tokens with the root policy: remove it from token_policies"
         )
-    if _type(login, at.mount) is TokenType.BATCH and (login.num_uses or login.period_s):
+    if token_type(login, at.mount) is TokenType.BATCH and (login.num_uses or login.period_s):
         raise FailedPrecondition(
             "a batch token cannot have a use limit or a period: remove token_num_uses and token_period, or"
             " set token_type to service"
@@ -81,14 +81,15 @@ async def issue(
     batch: BatchTokens,
     system_s: int,
     default_s: int = 0,
+    unstored_identity: EntityPolicies | None = None,
 ) -> tuple[TokenEntry, dict[str, Any], tuple[str, ...]]:
     """Create a login's token. Return its entry, Vault's `auth` block and any warnings.
 
     entity_id, identity_policies: the result of `resolve_entity`. system_s: the system's maximum TTL.
-    default_s: the system's default TTL; 0 if unset.
+    default_s: the system's default TTL; 0 if unset. unstored_identity: what a batch token carries (`fenced.py`).
     """
     mount, scope = at.mount, at.scope
-    type_ = _type(login, mount)
+    type_ = token_type(login, mount)
     ttl_s, warnings = initial_ttl(login, mount, system_s, default_s)
     default = () if login.no_default_policy else (DEFAULT_POLICY,)
     entry = TokenEntry(
@@ -111,13 +112,13 @@ async def issue(
         entity_id=entity_id,
     )
     if type_ is TokenType.BATCH:
-        token = batch.seal(entry, scope)
+        token = batch.seal(entry, scope, unstored_identity)
     else:
         token = await store.create(txn.view(tokens_prefix(scope)), entry, random_bytes, scope)
     return entry, auth_of(entry, now, token, identity_policies), warnings
 
 
-def _type(login: Login, mount: Mount) -> TokenType:
+def token_type(login: Login, mount: Mount) -> TokenType:
     """Return the token type: the mount's forced type, else the login's type, else the mount's default."""
     tuned = mount.config.token_type
     if tuned in (TokenType.SERVICE, TokenType.BATCH):

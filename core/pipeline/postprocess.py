@@ -26,6 +26,7 @@ from holdfast.core.leases.holders import earlier, schedule_check
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.leases.times import lifetime_s, longest_s, next_slot
 from holdfast.core.logins import single_use
+from holdfast.core.logins.fenced import resolve_unstored_identity
 from holdfast.core.logins.token_issue import issue, resolve_entity
 from holdfast.core.mounts.table import Kind
 from holdfast.core.pipeline.call import Admitted, Call, Evaluated, Write
@@ -133,7 +134,15 @@ class Postprocessor:
     side_effects: SideEffectRunner
     on_acme_order: OnAcmeOrder
 
-    async def finish(self, write: Write, admitted: Admitted, response: Response, *, without_primary: bool) -> Evaluated:
+    async def finish(
+        self,
+        write: Write,
+        admitted: Admitted,
+        response: Response,
+        *,
+        without_primary: bool,
+        is_fenced_bearer: bool = False,
+    ) -> Evaluated:
         """Return the response for the client. If this raises, the request has no effect."""
         call = write.call
         txn = admitted.target.txn
@@ -147,7 +156,9 @@ class Postprocessor:
             self.on_acme_order(response.acme_identifiers, context.scope.id, mount.accessor, context.now)
             response = msgspec.structs.replace(response, acme_identifiers=())
         if response.login is not None:
-            response = await self._complete_login(call, admitted, response, without_primary=without_primary)
+            response = await self._complete_login(
+                call, admitted, response, without_primary=without_primary, is_fenced_bearer=is_fenced_bearer
+            )
             if response.refusal or not (response.auth or {}).get("client_token"):
                 return Evaluated(response)  # no token yet, so nothing to wrap
         if side_effect is not None:
@@ -199,7 +210,7 @@ class Postprocessor:
         await self.quotas.admit(write.reservation, admitted.target.txn, scope)
 
     async def _complete_login(
-        self, call: Call, admitted: Admitted, response: Response, *, without_primary: bool
+        self, call: Call, admitted: Admitted, response: Response, *, without_primary: bool, is_fenced_bearer: bool
     ) -> Response:
         target = admitted.target
         route = admitted.route
@@ -217,15 +228,23 @@ class Postprocessor:
             if login.single_use is not None:
                 await single_use.consume(txn, login.single_use, context.now)
         login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login)
-        entity_id, identity = await resolve_entity(
-            login,
-            txn,
-            at,
-            remote_address=call.request.remote_address,
-            now=now,
-            random_bytes=random_bytes,
-            without_primary=without_primary,
-        )
+        address = call.request.remote_address
+        unstored = None
+        if is_fenced_bearer:
+            unstored = await resolve_unstored_identity(login, txn, at, remote_address=address, now=now)
+        if unstored is None:
+            entity_id, identity = await resolve_entity(
+                login,
+                txn,
+                at,
+                remote_address=address,
+                now=now,
+                random_bytes=random_bytes,
+                without_primary=without_primary,
+            )
+        else:
+            entity_id = unstored.entity_id
+            identity = unstored
         mfa_response = await enforce_login_mfa(txn, login, at, entity_id, identity, now=now, random_bytes=random_bytes)
         if mfa_response is not None:
             return mfa_response
@@ -240,6 +259,7 @@ class Postprocessor:
             batch=self.batch,
             system_s=context.longest_ttl_s,
             default_s=context.default_ttl_s,
+            unstored_identity=unstored,
         )
         return msgspec.structs.replace(
             response, login=None, login_at=None, auth=auth, warnings=(*response.warnings, *warnings)

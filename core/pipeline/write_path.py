@@ -255,7 +255,9 @@ class WritePath:
         if result.for_plugin:
             evaluated = Evaluated(result, needs_entry=False, for_plugin=effective)
         elif not result.refusal:
-            evaluated = await stages.postprocessor.finish(write, effective, result, without_primary=without_primary)
+            evaluated = await stages.postprocessor.finish(
+                write, effective, result, without_primary=without_primary, is_fenced_bearer=self._is_fenced_bearer(call)
+            )
         if without_primary:
             await stages.deferral.defer(txn, effective, evaluated)
         if admitted.token.entry.num_uses:
@@ -271,6 +273,16 @@ class WritePath:
         if effective.route.mount is None and effective.route.endpoint in TOKEN_REVOCATIONS:
             return pass_fence(evaluated, self._committer.check_fence)
         return evaluated
+
+    def _is_fenced_bearer(self, call: Call) -> bool:
+        """Return whether a request is a bearer login on the leader of a fenced primary."""
+        if call.request.needs != BEARER_LOGINS or call.is_remote:
+            return False
+        try:
+            self._committer.check_fence()
+        except Unavailable:
+            return True
+        return False
 
     async def _run(self, call: Call, admitted: Admitted) -> tuple[Admitted, Response]:
         """Run the handler. If it unwraps an approved request, run that one too, and return its admission instead."""

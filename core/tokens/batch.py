@@ -25,9 +25,10 @@ import msgspec
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import StorageView
+from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens.entries import TokenEntry
 from holdfast.core.tokens.store import AuthenticatedToken, effective_expiration
-from holdfast.proto.errors import Corruption, FailedPrecondition
+from holdfast.proto.errors import Corruption, FailedPrecondition, Unavailable
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Precondition
 from holdfast.storage.decoding import MALFORMED
@@ -61,6 +62,12 @@ class _Payload(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fiel
     entity_id: str
 
 
+class _PayloadWithIdentity(_Payload, frozen=True):
+    """Decodes every token, but encodes only one whose entity is not stored (`core/logins/fenced.py`)."""
+
+    identity: EntityPolicies | None = None
+
+
 _FIELDS = tuple(name for name in _Payload.__struct_fields__ if name != "format")
 
 
@@ -75,10 +82,22 @@ class BatchTokens:
         """Identifies the keyring that currently decrypts batch tokens. Raises Sealed."""
         return self._barrier().fence
 
-    def seal(self, entry: TokenEntry, scope: Scope) -> str:
-        """Return the batch token for an entry. Raises FailedPrecondition if it is too long for a header."""
-        plain = msgspec.msgpack.encode(_Payload(_FORMAT, *(getattr(entry, name) for name in _FIELDS)))
+    def seal(self, entry: TokenEntry, scope: Scope, identity: EntityPolicies | None = None) -> str:
+        """Return the batch token for an entry. Raises FailedPrecondition if it is too long for a header.
+
+        identity: replaces the stored entity for as long as the token is valid.
+        """
+        fields = {name: getattr(entry, name) for name in _FIELDS}
+        payload = _Payload(_FORMAT, **fields)
+        if identity is not None:
+            payload = _PayloadWithIdentity(_FORMAT, **fields, identity=identity)
+        plain = msgspec.msgpack.encode(payload)
         token = BATCH_PREFIX + _base64url(self._barrier().encrypt(_purpose(scope), plain)) + _suffix(scope)
+        if len(token) > BATCH_CHARS_MAX and identity is not None:
+            raise Unavailable(
+                "this primary is fenced, and the login has too many groups or too much metadata to be served without"
+                " storing its entity: retry when writes resume"
+            )
         if len(token) > BATCH_CHARS_MAX:
             raise FailedPrecondition(
                 f"the policies, metadata and CIDRs would make this batch token {len(token)} characters long,"
@@ -90,12 +109,13 @@ class BatchTokens:
         self, view: StorageView, token: str, *, mounted: Container[str], scope: Scope
     ) -> AuthenticatedToken | None:
         """Decrypt a batch token, whether or not it has expired. Return None if it is not authentic."""
-        entry = await self._decrypt(token, scope)
-        return (
-            None
-            if entry is None
-            else AuthenticatedToken("", entry, scope, expires_at=await effective_expiration(view, entry, mounted))
-        )
+        payload = await self._decrypt(token, scope)
+        if payload is None:
+            return None
+        fields = {name: getattr(payload, name) for name in _FIELDS}
+        entry = TokenEntry(accessor="", type="batch", creation_ttl_s=payload.ttl_s, **fields)
+        expires_at = await effective_expiration(view, entry, mounted)
+        return AuthenticatedToken("", entry, scope, identity=payload.identity, expires_at=expires_at)
 
     async def lookup(
         self, view: StorageView, token: str, *, now: datetime, mounted: Container[str], scope: Scope
@@ -104,7 +124,7 @@ class BatchTokens:
         lookup = await self.authenticate(view, token, mounted=mounted, scope=scope)
         return None if lookup is None or lookup.expires_at <= now else lookup
 
-    async def _decrypt(self, token: str, scope: Scope) -> TokenEntry | None:
+    async def _decrypt(self, token: str, scope: Scope) -> _PayloadWithIdentity | None:
         if len(token) > BATCH_CHARS_MAX:
             return None
         if not token.endswith(_suffix(scope)):
@@ -128,17 +148,10 @@ class BatchTokens:
         except Corruption:  # invalid client input, not storage corruption
             return None
         try:
-            payload = msgspec.msgpack.decode(plain, type=_Payload)
+            payload = msgspec.msgpack.decode(plain, type=_PayloadWithIdentity)
         except MALFORMED:
             return None
-        if payload.format != _FORMAT:
-            return None
-        return TokenEntry(
-            accessor="",
-            type="batch",
-            creation_ttl_s=payload.ttl_s,
-            **{name: getattr(payload, name) for name in _FIELDS},
-        )
+        return payload if payload.format == _FORMAT else None
 
 
 def _purpose(scope: Scope) -> bytes:

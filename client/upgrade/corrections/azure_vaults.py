@@ -21,7 +21,7 @@ CORRECTIONS = (
     ),
     Correction(
         area="managed identities",
-        change="A fenced primary serves the reads of managed identities that have used it before",
+        change="A fenced primary serves the reads of managed identities; from feature level 6, also of new ones",
         action="",
         reason="safety",
         check="your clients and scripts",

@@ -20,6 +20,7 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "core.tokens.batch:_PayloadWithIdentity": "`resolve_unstored_identity` returns None below level 6",
     "engines.pki.cluster_urls:ClusterUrls": "`write` rejects an override below level 6",
     "engines.pki.freshness:Heartbeat": "max_staleness is rejected below level 6",
     "engines.pki.ledger:RevocationPage.reasons": "`publish` drops a reason below level 6",
@@ -44,6 +45,7 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "engines.transform.records:History": "history/, which only rejects values, and only for the key that it names",
     "engines.pki.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",
     "engines.pki.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
     "engines.pki.reconciliation:Review": "upkeep/review, the cursor of a pass that is repeated at the next level",

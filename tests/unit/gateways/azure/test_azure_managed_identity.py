@@ -148,3 +148,33 @@ async def test_fenced_primary_serves_reads_but_issues_no_token() -> None:
     login = {"role": "config/bearer", "jwt": ISSUER.token(AUDIENCE, now=pair.leader.time)}
     with pytest.raises(Unavailable, match="fenced"):
         await pair.leader.auth("auth/jwt/login", login, token="")
+
+
+async def test_fenced_primary_serves_a_new_identity_with_its_restrictions() -> None:
+    def check_fence() -> None:
+        if is_fenced:
+            raise Unavailable("fenced")
+
+    is_fenced = False
+    pair = await Pair(methods=lambda: [JwtMethod()], check_fence=check_fence).start()
+    node = await configure(pair.leader)
+    accessor = (await node.ask("read", "sys/auth/jwt"))["accessor"]
+    own = "secret/data/{{identity.entity.aliases." + accessor + ".name}}"
+    policy = f'path "{own}" {{ capabilities = ["deny"] }} path "secret/*" {{ capabilities = ["list"] }}'
+    await node.ask("update", "sys/policies/acl/team", {"policy": policy})
+    group = await node.ask("update", "identity/group", {"type": "external", "policies": "team"})
+    alias = {"name": "team", "mount_accessor": accessor, "canonical_id": group["id"]}
+    await node.ask("update", "identity/group-alias", alias)
+    await node.ask("update", ROLE, ISSUER.role(AUDIENCE, ["web"]) | {"user_claim": "app", "groups_claim": "groups"})
+    entities = await node.ask("list", "identity/entity/id")
+    is_fenced = True
+    assert await read(node, app="db", groups=[]) == 200
+    assert await read(node, app="db", groups=["team"]) == 403
+    token = ISSUER.token(AUDIENCE, now=node.time, app="shop", groups=["team"])
+    assert await read(node, token) == 200
+    for path in ("/secrets", "/secrets/DB"):
+        assert (await Azure(node)("GET", path, token=token))[0] == 200
+    assert await node.ask("list", "identity/entity/id") == entities
+    is_fenced = False
+    assert await read(node, token) == 200
+    assert await node.ask("list", "identity/entity/id") != entities
