@@ -5,15 +5,19 @@ from collections import Counter
 from collections.abc import Iterator
 
 import pytest
+from support.command import Holdfast
 from support.differential.known import load_known
+from support.differential.servers import prepare_cluster
 from support.histories.directories import Directory, start_active_directory, start_openldap
 from support.histories.entities import Entities
 from support.histories.history import History, prepare
 from support.histories.judge import Diverged, Judge
-from support.histories.products import Products, start_products, succeeded
+from support.histories.products import Pair, Products, connect_products, start_products, succeeded
 from support.histories.provider import Provider, start_provider
 from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
 from support.prerequisites import require
+from support.running import running_cluster
+from support.vault_snapshots import raft_vault
 
 pytestmark = pytest.mark.slow
 
@@ -22,6 +26,8 @@ SEEDS = range(int(_FIRST or 1), int(_LAST) + 1)
 """Every fourth seed uses Active Directory, which takes too long to start for CI."""
 
 TRANSIT_SEEDS = SEEDS if "HOLDFAST_HISTORY_SEEDS" in os.environ else range(1, SEEDS_PER_ROUND + 1)
+
+SEEDS_PER_IMPORT = 4 * SEEDS_PER_ROUND
 
 RELEASE_SEEDS = range(1, 201)
 """With these seeds the module reaches every listed difference, so it then fails if one no longer occurs."""
@@ -107,21 +113,35 @@ def mount_transit(products: Products) -> None:
     products.disconnect()
 
 
-@pytest.fixture(scope="module")
-def transit(products: Products) -> Products:
-    mount_transit(products)
-    return products
+def compare_transit(program: str, seeds: range) -> None:
+    """Run the histories, restart Vault, and import its snapshot into a new cluster."""
+    with raft_vault(program) as vault:
+        with (
+            running_cluster(1, prepare_cluster) as running,
+            connect_products(running, vault.url, Pair(running.token, vault.token)) as products,
+        ):
+            mount_transit(products)
+            histories = [TransitHistory(seed, products) for seed in seeds]
+            for history in histories:
+                history.run()
+        vault.stop()
+        vault.start(program)
+        snapshot = vault.save_snapshot(vault.directory / "vault.snap")
+        with (
+            running_cluster(1, prepare_cluster) as target,
+            connect_products(target, vault.url, Pair(vault.token, vault.token)) as products,
+        ):
+            Holdfast(target)("migrate vault-snapshot", str(snapshot), stdin="\n".join(vault.keys))
+            for history in histories:
+                history.check_import(products)
 
 
-@pytest.mark.parametrize("seed", TRANSIT_SEEDS)
-def test_transit_history_matches_vault(seed: int, transit: Products) -> None:
-    TransitHistory(seed, transit).run()
+@pytest.mark.parametrize("first", TRANSIT_SEEDS[::SEEDS_PER_IMPORT])
+def test_transit_histories_match_vault(first: int) -> None:
+    compare_transit(require("vault"), range(first, TRANSIT_SEEDS.stop)[:SEEDS_PER_IMPORT])
 
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize("version", ["1.19", "2.0"])
 def test_transit_histories_match_other_versions(version: str) -> None:
-    with start_products(require(f"vault-{version}")) as products:
-        mount_transit(products)
-        for seed in range(1, 4 * SEEDS_PER_ROUND + 1):
-            TransitHistory(seed, products).run()
+    compare_transit(require(f"vault-{version}"), range(1, SEEDS_PER_IMPORT + 1))

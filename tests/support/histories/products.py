@@ -11,7 +11,7 @@ from urllib.parse import quote
 from support.differential.comparison import Response
 from support.differential.servers import prepare_cluster
 from support.histories.dice import ADDRESSES
-from support.running import running_cluster
+from support.running import Running, running_cluster
 from support.servers.vault_server import TOKEN, vault_server
 
 _TIMEOUT_S = 120
@@ -130,17 +130,27 @@ def _abridge(value: Any) -> Any:
 
 
 @contextlib.contextmanager
-def start_products(vault_command: str = "") -> Iterator[Products]:
-    """Run one Holdfast node in Vault mode, and Vault. vault_command: the binary of another version."""
-    with vault_server(command=vault_command) as vault, running_cluster(1, prepare_cluster) as running:
-        context = ssl.create_default_context(cafile=running.cluster.ca_file)
-        ours = running.cluster.nodes[0].api_address
-        theirs = vault.address.removeprefix("http://")
-        products = Products(
-            Product(0, running.token, lambda **options: http.client.HTTPSConnection(ours, context=context, **options)),
-            Product(1, TOKEN, lambda **options: http.client.HTTPConnection(theirs, **options)),
-        )
-        try:
-            yield products
-        finally:
-            products.disconnect()
+def start_products() -> Iterator[Products]:
+    """Run one Holdfast node in Vault mode, and Vault."""
+    with (
+        vault_server() as vault,
+        running_cluster(1, prepare_cluster) as running,
+        connect_products(running, vault.address, Pair(running.token, TOKEN)) as products,
+    ):
+        yield products
+
+
+@contextlib.contextmanager
+def connect_products(running: Running, vault_url: str, tokens: Pair) -> Iterator[Products]:
+    """Yield the clients of two running servers."""
+    context = ssl.create_default_context(cafile=running.cluster.ca_file)
+    ours = running.cluster.nodes[0].api_address
+    theirs = vault_url.removeprefix("http://")
+    products = Products(
+        Product(0, tokens.holdfast, lambda **options: http.client.HTTPSConnection(ours, context=context, **options)),
+        Product(1, tokens.vault, lambda **options: http.client.HTTPConnection(theirs, **options)),
+    )
+    try:
+        yield products
+    finally:
+        products.disconnect()

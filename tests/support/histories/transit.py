@@ -49,7 +49,7 @@ class TransitHistory:
 
     def run(self) -> None:
         """Raise AssertionError at the first difference. The steps are printed."""
-        print(self._origin, self._settings)
+        print(self._name, self._origin, self._settings)
         self._create()
         key = self._compare_key()
         for _ in range(12):
@@ -57,9 +57,29 @@ class TransitHistory:
             self._change(key)
             key = self._compare_key()
             self._share(self._draw_product())
+            if self._dice.chance(0.25):
+                self._reload_vault()
             for reversal in self._dice.sample(self._reversals, min(4, len(self._reversals))):
                 self._reverse(reversal, key["min_decryption_version"])
         self._compare_batch()
+        self._compare_exports()
+
+    def check_import(self, products: Products) -> None:
+        """Compare the key and reverse every output, in Vault and in a cluster that has imported its snapshot."""
+        self._products = products
+        key = self._compare_key()
+        self._use(key["latest_version"])
+        for reversal in self._reversals:
+            self._reverse(reversal, key["min_decryption_version"])
+        self._compare_exports()
+
+    def _reload_vault(self) -> None:
+        """Empty Vault's cache, because it upgrades a key only when it loads it from storage."""
+        response = self._products.vault.send("POST", "sys/plugins/reload/backend", {"mounts": ["transit/"]})
+        assert succeeded(response), response
+        self._compare_key()
+
+    def _compare_exports(self) -> None:
         for kind in ("encryption-key", "signing-key", "hmac-key", "public-key"):
             exports = self._send("GET", f"export/{kind}/{self._name}")
             assert exports.holdfast == exports.vault
