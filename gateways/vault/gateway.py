@@ -309,6 +309,11 @@ def _parse(scope: Scope, headers: Mapping[str, str], path: str, route: ResolvedR
     elif proxy_cache.is_check(scope, headers):
         parsed = proxy_cache.as_check(parsed)
     authorization = headers.get("authorization", "")
+    if parsed.data.get("authorization") == "Negotiate" and route in _LOGIN:
+        # A browser sends its ticket only by repeating a request that got the challenge, which a read returns.
+        del parsed.data["authorization"]
+        if not authorization:
+            return msgspec.structs.replace(parsed, operation=Operation.READ)
     if authorization[:10].lower() == "negotiate " and route in _LOGIN:
         parsed.data.setdefault("authorization", authorization)  # a Kerberos ticket
     return with_basic(parsed, authorization) if authorization[:6].lower() == "basic " else parsed

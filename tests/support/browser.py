@@ -172,6 +172,9 @@ class Ui:
     def fill(self, label: str, value: str) -> None:
         self.page.get_by_label(label, exact=True).fill(value)
 
+    def select_login_method(self, name: str) -> None:
+        self.page.get_by_label("Login method").select_option(label=name)
+
     def expect_text(self, text: str | re.Pattern[str]) -> None:
         expect(self.page.get_by_text(text).filter(visible=True).first).to_be_visible()
 

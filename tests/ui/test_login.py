@@ -24,7 +24,7 @@ def _people(api: Api) -> None:
 
 
 def log_in(ui: Ui, name: str, password: str = PASSWORD, *, method: str = "Password", mount: str = "people") -> None:
-    ui.click(method)
+    ui.select_login_method(method)
     if not ui.page.get_by_label("Mount path").is_visible():
         ui.page.get_by_text("Namespace and mount").click()
     ui.fill("Mount path", mount)

@@ -1,8 +1,11 @@
 """Applications log users in through the OIDC provider, behind a load balancer."""
 
 import json
+import os
 import secrets
+import subprocess
 import time
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -12,11 +15,12 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 import yaml
 from playwright.sync_api import Route, expect
-from support.browser import Api, Ui
+from support.browser import CHROMIUM_FLAGS, Api, Ui
 from support.issuer import issuer
+from support.prerequisites import require
 from support.relying_party import RelyingParty, load_balancer
-from support.running import Running, eventually, running_cluster
-from support.servers import freeradius, slapd
+from support.running import DEADLINE_S, Running, eventually, running_cluster
+from support.servers import freeradius, kdc, slapd
 from support.stub_http_server import stub_http_server
 
 from holdfast.client.local import LocalCluster
@@ -273,8 +277,8 @@ def log_in_upstream(ui: Ui, tenant: Tenant) -> None:
         ui.origins.add(upstream.url)
         ui.page.route(f"{upstream.url}/login?*", authorize)
         wiki.begin(ui, prompt="login")
-        ui.click("OIDC")
-        expect(ui.page.get_by_role("button", name="Token")).to_be_hidden()
+        ui.select_login_method("OIDC")
+        expect(ui.page.get_by_role("option", name="Token")).to_have_count(0)
         ui.fill("Role", "staff")
         ui.click("Continue to your provider")
         wiki.finish(ui)
@@ -316,7 +320,7 @@ def test_login_with_ldap_and_radius(ui: Ui, tenant: Tenant, tmp_path_factory: py
         tenant.write("auth/radius/users/ada", policies="default")
         for method, name, password in (("LDAP", "bob", slapd.PASSWORDS["bob"]), ("RADIUS", "ada", freeradius.PASSWORD)):
             wiki.begin(ui)
-            ui.click(method)
+            ui.select_login_method(method)
             log_in(ui, name, password, mount="")
             wiki.finish(ui)
 
@@ -339,8 +343,66 @@ def test_login_with_each_kind_of_token(ui: Ui, tenant: Tenant) -> None:
         jwt = signer.token(iss=signer.url, aud="a", sub="ada", iat=int(time.time()), exp=int(time.time()) + 600)
         for method, token in {"Token": own["client_token"], "GitHub": "personal", "JWT": jwt}.items():
             wiki.begin(ui)
-            ui.click(method)
+            ui.select_login_method(method)
             ui.fill("Token", token)
             ui.click("Log in")
             wiki.finish(ui)
     assert tenant.is_valid(own["client_token"]), "the page revokes only the tokens of its own logins"
+
+
+def test_form_has_the_field_names_of_earlier_releases(ui: Ui, tenant: Tenant) -> None:
+    wiki = tenant.register("wiki")
+    wiki.begin(ui)
+    ui.page.select_option("select[name=method]", "userpass")
+    for name, value in {"mount": "staff", "name": "ada", "password": PASSWORD}.items():
+        ui.page.fill(f"input[name={name}]", value)
+    ui.click("Log in")
+    wiki.finish(ui)
+
+
+def test_login_with_kerberos(ui: Ui, tenant: Tenant, tmp_path: Path) -> None:
+    service = "HTTP/127.0.0.1"
+    keytab = tmp_path / "browser.keytab"
+    with (
+        kdc.kerberos(tmp_path) as realm,
+        ui.page.context.browser.browser_type.launch_persistent_context(  # a private window sends no ticket
+            tmp_path / "profile",
+            executable_path=require("chromium-headless-shell"),
+            args=[*CHROMIUM_FLAGS, "--auth-server-allowlist=127.0.0.1"],
+            env={**os.environ, **realm.environment},
+            ignore_https_errors=True,
+        ) as context,
+    ):
+        realm.run("kadmin.local", stdin=f"addprinc -randkey {service}\nktadd -k {keytab} {service}\n")
+        tenant.write("sys/auth/kerberos", type="kerberos")
+        tenant.write("auth/kerberos/config", keytab=b64encode(keytab.read_bytes()).decode(), service_account=service)
+        context.set_default_timeout(DEADLINE_S * 1000)
+        tab = Ui(context.pages[0], ui.running)
+        wiki = tenant.register("wiki")
+        wiki.begin(tab)
+        tab.select_login_method("Kerberos")
+        tab.click("Log in")
+        tab.expect_text("sent no Kerberos ticket")
+        realm.kinit()
+        tab.click("Log in")
+        wiki.finish(tab)
+
+
+def test_login_with_a_client_certificate(ui: Ui, tenant: Tenant, tmp_path: Path) -> None:
+    request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=ada -keyout key -out crt"
+    leaf = ["-addext", "basicConstraints=CA:FALSE", "-addext", "extendedKeyUsage=clientAuth"]
+    subprocess.run([require("openssl"), *request.split(), *leaf], cwd=tmp_path, check=True, capture_output=True)
+    origin = f"https://{ui.running.cluster.nodes[0].api_address}"  # the load balancer would terminate TLS
+    tenant.url = origin
+    tenant.write(PROVIDER, issuer=origin)
+    tenant.write("sys/auth/cert", type="cert")
+    tenant.write("auth/cert/certs/staff", certificate=(tmp_path / "crt").read_text())
+    certificate = {"origin": origin, "certPath": tmp_path / "crt", "keyPath": tmp_path / "key"}
+    with ui.page.context.browser.new_context(ignore_https_errors=True, client_certificates=[certificate]) as context:
+        context.set_default_timeout(DEADLINE_S * 1000)
+        tab = Ui(context.new_page(), ui.running)
+        wiki = tenant.register("wiki")
+        wiki.begin(tab)
+        tab.select_login_method("Certificate")
+        tab.click("Log in")
+        wiki.finish(tab)

@@ -52,6 +52,8 @@ export function Form({ onSubmit, submitLabel, onCancel, danger, disabled, action
 
 interface FieldProps<T> {
   label: string;
+  /** Identifies the control to password managers and scripts. */
+  name?: string;
   value: T;
   onChange: (value: T) => void;
   hint?: ComponentChildren;
@@ -73,6 +75,7 @@ function useField<T>(props: FieldProps<T>) {
   const note = props.error || props.hint;
   const control = {
     id,
+    name: props.name,
     required: props.required,
     disabled: props.disabled,
     autofocus: props.autoFocus,

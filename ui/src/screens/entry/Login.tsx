@@ -1,12 +1,12 @@
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
-import { messageOf, request } from "../../api/client";
+import { hasStatus, messageOf, request } from "../../api/client";
 import { discardDraft, keptDraft } from "../../app/keptDraft";
 import { logoutReason, sessionOfAuth, sessionOfToken } from "../../app/lifecycle";
 import { currentLocation, currentNamespace, href, setQuery } from "../../app/router";
 import { ServiceBanner } from "../../app/ServiceBanner";
 import type { Session } from "../../app/session";
-import { Alert, Button, Form, Loading, Segmented, TextField } from "../../components";
+import { Alert, Button, Form, Loading, Select, TextField } from "../../components";
 import { useStore } from "../../lib/store";
 import { EntryPage } from "./EntryPage";
 import { type LoginResponse, Mfa, type MfaRequirement } from "./Mfa";
@@ -20,6 +20,8 @@ const DEFAULT_MOUNTS = {
   RADIUS: "radius",
   GitHub: "github",
   JWT: "jwt",
+  Kerberos: "kerberos",
+  Certificate: "cert",
 } as const;
 type Method = keyof typeof DEFAULT_MOUNTS;
 const METHODS = Object.keys(DEFAULT_MOUNTS) as Method[];
@@ -45,6 +47,13 @@ function initialMethod(methods: Method[], fallback: Method): [Method, string] {
   const text = currentLocation.value.query.get("with") ?? localStorage.getItem(LAST_METHOD_KEY) ?? "";
   const [type, mount = ""] = text.replace(/\/$/, "").split(":");
   return [methods.find((method) => DEFAULT_MOUNTS[method] === type) ?? fallback, mount];
+}
+
+function explainMissingTicket(error: unknown): never {
+  if (!hasStatus(error, 401)) throw error;
+  throw new Error(
+    "The browser sent no Kerberos ticket. Get a ticket, and allow Negotiate for this site in the browser.",
+  );
 }
 
 export function Login({ onLogin, application, children }: LoginProps) {
@@ -101,6 +110,7 @@ function LoginForm({
   const [namespace, setNamespace] = useState(currentNamespace);
   const [name, setName] = useState((method === "OIDC" && currentLocation.value.query.get("role")) || "");
   const [secret, setSecret] = useState("");
+  const [autoFocus, setAutoFocus] = useState(true);
   const [optionsOpen] = useState(Boolean(namespace || customMount));
   const mount = customMount.trim().replace(/^\/+|\/+$/g, "") || DEFAULT_MOUNTS[method];
 
@@ -109,6 +119,7 @@ function LoginForm({
   const mountField = method !== "Token" && (
     <TextField
       label="Mount path"
+      name="mount"
       value={customMount}
       onChange={(path) => setMethod([method, path])}
       placeholder={DEFAULT_MOUNTS[method]}
@@ -124,19 +135,38 @@ function LoginForm({
     if (method === "OIDC") return beginOidcLogin(mount, name.trim(), application?.maxAge);
     if (method === "GitHub") return logIn("login", { token: secret.trim() });
     if (method === "JWT") return logIn("login", { role: name.trim(), jwt: secret.trim() });
+    if (method === "Kerberos") return logIn("login", { authorization: "Negotiate" }).catch(explainMissingTicket);
+    if (method === "Certificate") return logIn("login", { name: name.trim() });
     return logIn(`login/${name.trim()}`, { password: secret });
   };
-  const select = (next: Method) => {
-    setMethod([next, ""]);
+  const select = (type: string) => {
+    setAutoFocus(false); // arrow keys change the selection, so the list must keep the focus
+    setMethod([methods.find((next) => DEFAULT_MOUNTS[next] === type) ?? method, ""]);
     setName("");
     setSecret("");
   };
   return (
     <>
-      <Segmented label="Login method" value={method} options={methods} onChange={select} />
+      <Select
+        label="Login method"
+        name="method"
+        value={DEFAULT_MOUNTS[method]}
+        options={methods.map((label) => ({ label, value: DEFAULT_MOUNTS[label] }))}
+        onChange={select}
+      />
       <Form key={method} onSubmit={submit} submitLabel={method === "OIDC" ? "Continue to your provider" : "Log in"}>
         {method === "Token" || method === "GitHub" ? (
-          <TextField label="Token" type="password" value={secret} onChange={setSecret} required autoFocus />
+          <TextField label="Token" type="password" value={secret} onChange={setSecret} required autoFocus={autoFocus} />
+        ) : method === "Kerberos" ? (
+          <p class="field-hint">Your browser sends your Kerberos ticket.</p>
+        ) : method === "Certificate" ? (
+          <TextField
+            label="Role"
+            value={name}
+            onChange={setName}
+            hint="Leave empty to try every role with the certificate that your browser presents."
+            autoFocus={autoFocus}
+          />
         ) : method === "OIDC" || method === "JWT" ? (
           <>
             <TextField
@@ -144,7 +174,7 @@ function LoginForm({
               value={name}
               onChange={setName}
               hint="Leave empty for the default role."
-              autoFocus
+              autoFocus={autoFocus}
             />
             {method === "JWT" && (
               <TextField label="Token" type="password" value={secret} onChange={setSecret} required />
@@ -152,9 +182,18 @@ function LoginForm({
           </>
         ) : (
           <>
-            <TextField label="Username" value={name} onChange={setName} autocomplete="username" required autoFocus />
+            <TextField
+              label="Username"
+              name="name"
+              value={name}
+              onChange={setName}
+              autocomplete="username"
+              required
+              autoFocus={autoFocus}
+            />
             <TextField
               label="Password"
+              name="password"
               type="password"
               value={secret}
               onChange={setSecret}
