@@ -9,8 +9,8 @@ revocation calls the engine's `revoke`, whether or not the side effect ran.
 3. In one write, `SideEffect.record` stores the result and the lease gets its real TTL. The client gets the response.
 
 After a crash at any point, everything that was created therefore has a lease. Put the external object's name in
-`NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is an obligation (`obligations.py`),
-or a record with which the engine's periodic task completes an idempotent side effect.
+`NewLease.private`, so that `revoke` knows what may exist. An intent without a lease is an obligation
+(`obligations.py`), or a record with which the engine's periodic task completes an idempotent side effect.
 
 *Late side effects.* A node that was suspended during a side effect resumes it later, possibly after another node has
 undone it. A side effect must therefore not take effect later than LATE_S after its intent: it checks its `Deadline`

@@ -5,10 +5,10 @@ from __future__ import annotations
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.attention import Kind, Subject
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
-from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import LATE_S
+from holdfast.engines.aws.obligations import OBLIGATIONS, rotation_name, rotation_obligation
 from holdfast.engines.aws.records import CONFIG, ROOT, RootConfig
 
 _PATH = f"{CONFIG}/{ROOT}"
@@ -26,7 +26,7 @@ async def _adopt(
 ) -> None:
     save(view, _PATH, with_fields(stored, newer, *_KEY_FIELDS))
     if newer.changing or newer.retired:
-        view.put(due_at(ctx.now.timestamp() + LATE_S, CONFIG, ROOT), b"")
+        await OBLIGATIONS.save(view, rotation_name(newer), rotation_obligation(newer, ctx.now.timestamp() + LATE_S))
 
 
 ROOT_KEY = RotatedRecords(

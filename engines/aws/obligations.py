@@ -41,7 +41,7 @@ def rotation_obligation(root: RootConfig, due: float) -> Obligation:
         description=f"the access key {root.retired or unfinished}",
         target={"retired": root.retired, "since": root.changing, "current": root.access_key},
         due=due,
-        writing_until=root.changing and root.changing + LATE_S,
+        writing_until=root.changing and min(root.changing + LATE_S, due),
     )
 
 

@@ -11,8 +11,7 @@ import json
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import timedelta
-from functools import partial
+from datetime import datetime
 from typing import Any
 
 import msgspec
@@ -24,7 +23,6 @@ from holdfast.core.plugin import (
     OperationSpec,
     PathSpec,
     Response,
-    SideEffect,
     StorageView,
     Text,
     Texts,
@@ -32,19 +30,25 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.presentation import UNCONFIRMED, Format
-from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone, SideEffectContext, Threads, in_order
-from holdfast.engines.gcp import bindings
+from holdfast.core.plugin.side_effects import (
+    LATE_S,
+    SteppedSideEffect,
+    Threads,
+)
+from holdfast.engines.gcp import bindings, prior_grants
 from holdfast.engines.gcp.cleanup import Cleanup
-from holdfast.engines.gcp.client import DEFAULT_SCOPES, GoogleClient, UnknownAccount
+from holdfast.engines.gcp.client import DEFAULT_SCOPES, GoogleClient
 from holdfast.engines.gcp.credential_issuer import KEY_PARAMETERS, CredentialIssuer
-from holdfast.engines.gcp.key_creation import AccountKey, KeySource
+from holdfast.engines.gcp.key_creation import KeySource
 from holdfast.engines.gcp.keys import email_of, fingerprint, is_rsa_key, project_of
 from holdfast.engines.gcp.obligations import (
     OBLIGATIONS,
     schedule_deletion,
 )
+from holdfast.engines.gcp.provisioning import PolicyLocks, Provisioning
 from holdfast.engines.gcp.records import (
     CONSISTENT_AFTER_S,
     KEY,
@@ -55,14 +59,7 @@ from holdfast.engines.gcp.records import (
     PendingDeletion,
     load_config,
 )
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable, Unimplemented
-
-_TOKEN_KEY_LIFETIME = timedelta(days=3650)
-
-_PROPAGATING = (
-    "the new service account has not propagated within Google Cloud yet, which can take a minute or more: repeat the"
-    " request within nine minutes to continue with the same account"
-)
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unimplemented
 
 _COMMON: Mapping[str, Field] = {
     "secret_type": Text("The type of secret: access_token or service_account_key.", choices=(TOKEN, KEY), default=None),
@@ -100,6 +97,7 @@ class Accounts(Folder[Account]):
         new_key: Callable[[], str],
         *,
         cleanup: Cleanup,
+        locks: PolicyLocks,
     ) -> None:
         super().__init__(folder, Account, "account", "The name of the roleset or static account.")
         self._google = google
@@ -107,6 +105,7 @@ class Accounts(Folder[Account]):
         self._secrets = secrets
         self._new_key = new_key
         self._cleanup = cleanup
+        self._locks = locks
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the routes for this kind of account."""
@@ -290,7 +289,7 @@ class Accounts(Folder[Account]):
         """Create an account's resources, store its record, and schedule the deletion of the resources that they
         replace.
 
-        With `key_only`, only the key is replaced. If a roleset's new service account does not propagate in time, it is
+        With `key_only`, only the key is replaced. If a roleset's write runs out of time, its service account is
         retained for CONSISTENT_AFTER_S, and the same request continues with it.
         """
         auth, now = (await load_config(view, allows_node=ctx.vault_mode)).api_context(ctx.now), ctx.now.timestamp()
@@ -302,63 +301,62 @@ class Accounts(Folder[Account]):
         if after.secret_type == TOKEN:
             after = msgspec.structs.replace(after, private_key=await ctx.generate(self._new_key), private_key_id="")
         intent = ctx.random_bytes(12).hex()
-        deletion = self._deletion(ctx, after, key_only=key_only)
-        deletion = msgspec.structs.replace(_without(deletion, before), writing_until=now + LATE_S)
-        await schedule_deletion(view, intent, deletion, deletion.writing_until)
-        if self.path == STATIC:
-            await legacy_markers.mark_gcp_account_write(view, intent)
-        source = KeySource(self._google, auth, await view.feature_level())
-        key = AccountKey()
-        is_propagating = False
+        deletion = _without(self._deletion(ctx, after, key_only=key_only), before)
+        granted = "" if key_only else after.bindings
+        checked = await self._possibly_prior(view, after.email, granted)
+        progress = Provisioning(
+            source=KeySource(self._google, auth, await view.feature_level()),
+            threads=self._threads,
+            locks=self._locks,
+            account=after,
+            is_new=needs_account,
+            account_id=account_id,
+            unchecked=bindings.read(checked),
+            ungranted=bindings.read(granted),
+        )
 
-        async def do(context: SideEffectContext) -> None:
-            nonlocal key, is_propagating
-            roles = {} if key_only else bindings.read(after.bindings)
-            try:
-                key = await self._threads(self._make, source, after, account_id, roles, context.until)
-            except (NothingDone, UnknownAccount) as failure:
-                error = failure.error if isinstance(failure, NothingDone) else failure
-                if not needs_account or not isinstance(error, UnknownAccount):
-                    raise
-                is_propagating = True
-                raise NothingDone(Unavailable(_PROPAGATING)) from None  # so that `forget` runs
+        async def store_intent(view: StorageView, moment: datetime) -> None:
+            renewed = msgspec.structs.replace(
+                deletion,
+                writing_until=moment.timestamp() + LATE_S,
+                search_until=moment.timestamp() + CONSISTENT_AFTER_S,
+            )
+            if progress.unchecked:  # nothing is granted yet
+                renewed = msgspec.structs.replace(renewed, bindings="")
+            elif checked and not progress.has_changed:
+                await OBLIGATIONS.cancel(view, intent)
+                await prior_grants.update(view, after.email, checked=checked, found=bindings.to_text(progress.prior))
+            await schedule_deletion(view, intent, renewed, renewed.writing_until)
 
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
                 raise FailedPrecondition("the account was changed concurrently: read it, then retry")
             await OBLIGATIONS.cancel(view, intent)
-            self.save(ctx, view, msgspec.structs.replace(after, private_key=key.private_key, private_key_id=key.id))
+            self.save(ctx, view, progress.account)
             if before is not None:
                 replaced = _without(self._deletion(ctx, before, key_only=key_only), after)
                 await schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
 
         async def discard_intent(view: StorageView) -> None:
-            if is_propagating or resumed:
-                if await OBLIGATIONS.load(view, unfinished) is not None:
-                    return  # another request's account is already retained, so this account is deleted
+            if progress.has_changed or resumed:
+                if not needs_account or await OBLIGATIONS.load(view, unfinished) is not None:
+                    return  # only one new account is retained, and the intent removes anything else
                 retained = msgspec.structs.replace(deletion, writing_until=now + CONSISTENT_AFTER_S)
                 await schedule_deletion(view, unfinished, retained, retained.writing_until)
             await OBLIGATIONS.cancel(view, intent)
 
-        return Response(act=SideEffect(do=do, record=record, forget=discard_intent))
+        await store_intent(view, ctx.now)
+        if self.path == STATIC:
+            await legacy_markers.mark_gcp_account_write(view, intent)
+        return Response(
+            act=SteppedSideEffect(do=progress.run_step, checkpoint=store_intent, record=record, forget=discard_intent)
+        )
 
-    def _make(
-        self, source: KeySource, account: Account, account_id: str, roles: bindings.Bindings, until: Deadline
-    ) -> AccountKey:
-        api_context = source.api_context
-        steps = list[Callable[[], Any]]()
-        keys = list[AccountKey]()
-        if account_id:
-            steps.append(
-                partial(self._google.make_account, api_context, account.project, account_id, "Holdfast", until)
-            )
-        if roles:
-            steps.append(partial(self._google.bind, api_context, account.email, roles, until))
-        if account.private_key:
-            not_after = api_context.now + _TOKEN_KEY_LIFETIME
-            steps.append(lambda: keys.append(source.add(account.email, account.private_key, not_after, until)))
-        in_order(*steps)
-        return keys[0] if keys else AccountKey()
+    async def _possibly_prior(self, view: StorageView, email: str, granted: str) -> str:
+        """Return the bindings of a write that someone else may have granted already."""
+        if self.path == ROLESETS or not granted or not compatibility.reads_obligations(await view.feature_level()):
+            return ""
+        return bindings.subtract(granted, await prior_grants.find_managed(view, email))
 
 
 def _without(deletion: PendingDeletion, remaining: Account | None) -> PendingDeletion:

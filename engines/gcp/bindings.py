@@ -53,19 +53,24 @@ def require_level(text: str, level: FeatureLevel) -> None:
 
 def subtract(text: str, other: str) -> str:
     """Return the bindings that are in `text` but not in `other`, as HCL."""
-    retained = {(_policy_of(resource), role) for resource, roles in read(other).items() for role in roles}
+    retained = {(policy_of(resource), role) for resource, roles in read(other).items() for role in roles}
     remaining = {
-        name: [role_name for role_name in roles if (_policy_of(name), role_name) not in retained]
+        name: [role_name for role_name in roles if (policy_of(name), role_name) not in retained]
         for name, roles in read(text).items()
     }
+    return to_text(remaining)
+
+
+def to_text(bindings: Bindings) -> str:
+    """Return bindings as HCL."""
     return "\n".join(
         f"resource {json.dumps(name, ensure_ascii=False)} {{ roles = {json.dumps(roles, ensure_ascii=False)} }}"
-        for name, roles in remaining.items()
+        for name, roles in bindings.items()
         if roles
     )
 
 
-def _policy_of(resource: str) -> str:
+def policy_of(resource: str) -> str:
     """Return a canonical identifier that is the same for all names of a resource."""
     endpoint = policy_endpoint(resource)
     return endpoint.identity if endpoint else resource

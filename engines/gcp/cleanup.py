@@ -104,7 +104,7 @@ class Cleanup:
     async def _end_access(
         self, api_context: ApiContext, view: StorageView, removal: Removal, deletion: PendingDeletion
     ) -> None:
-        """Like `_attempt`, but a removed mount gives up a deleted account's bindings if Google rejects their removal."""
+        """Like `_attempt`, but a removed mount gives up a deleted account's bindings if Google denies access."""
         try:
             await self._attempt(api_context, view, removal.name, deletion)
         except FailedPrecondition as error:

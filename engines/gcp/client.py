@@ -6,6 +6,7 @@ Every call blocks, checks its deadline immediately before sending, and raises No
 from __future__ import annotations
 
 import re
+import secrets
 import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Container, Mapping
@@ -60,6 +61,10 @@ class UnknownAccount(FailedPrecondition):
 
 class UploadForbidden(FailedPrecondition):
     """An organization policy forbids uploading keys."""
+
+
+class PolicyContended(Unavailable):
+    """Other clients have changed an IAM policy between each read and write."""
 
 
 class ApiContext(msgspec.Struct, frozen=True, kw_only=True):
@@ -134,6 +139,19 @@ class GoogleClient:
         else:
             attempt_all(steps)
 
+    def granted_roles(self, api_context: ApiContext, email: str, resource: str, until: Deadline) -> list[str]:
+        """Return the roles that a service account has on a resource, without a condition."""
+        endpoint = policy_endpoint(resource)
+        assert endpoint is not None, "see `bindings.read`"
+        response = self._service(api_context, endpoint.service, until)(*endpoint.read)
+        policy = endpoint.decode(response.data)
+        member = f"serviceAccount:{email}".lower()
+        return [
+            binding["role"]
+            for binding in policy.get("bindings") or ()
+            if not binding.get("condition") and member in map(str.lower, binding.get("members") or ())
+        ]
+
     def _bind(
         self,
         api_context: ApiContext,
@@ -144,7 +162,9 @@ class GoogleClient:
         given: bool,  # noqa: FBT001
     ) -> None:
         request = self._service(api_context, endpoint.service, until)
-        for _ in range(_CONFLICT_ATTEMPTS):
+        for conflicts in range(_CONFLICT_ATTEMPTS):
+            if conflicts and not _back_off(conflicts, until):
+                break
             response = request(*endpoint.read, taken=() if given else (404,))
             policy = bindings.update_policy(endpoint.decode(response.data), member, names, given=given)
             if policy is None or response.status == 404:
@@ -157,7 +177,7 @@ class GoogleClient:
                 return
             if response.status == 400:
                 raise NothingDone(_policy_error(response.data, member))
-        raise NothingDone(Unavailable("the IAM policy of a resource keeps changing concurrently: retry"))
+        raise NothingDone(PolicyContended("the IAM policy of a resource keeps changing concurrently: retry"))
 
     def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         """Upload a public key to a service account and return the key id."""
@@ -234,6 +254,15 @@ class GoogleClient:
         return partial(server.ask, until=until)
 
 
+def _back_off(conflicts: int, until: Deadline) -> bool:
+    """Wait exponentially longer, with jitter. Return False instead if no time would be left for another write."""
+    pause_s = _PAUSE_S * (1 << conflicts) / 8 * secrets.SystemRandom().uniform(0.5, 1)
+    if until.remaining_s() < pause_s + 2 * _PAUSE_S:
+        return False
+    time.sleep(pause_s)
+    return True
+
+
 def _node_token(now: datetime) -> str:
     try:
         return node_identity.google_token(DEFAULT_SCOPES, int(now.timestamp()))
@@ -278,7 +307,7 @@ def _retry_until_propagated(until: Deadline, send: Callable[[], T], statuses: Co
             return send()
         except NothingDone as failure:
             has_status = isinstance(failure, RequestRejected) and failure.status in statuses
-            if not (has_status or isinstance(failure.error, UnknownAccount)) or until.remaining_s() < 4 * _PAUSE_S:
+            if not (has_status or isinstance(failure.error, UnknownAccount)) or until.remaining_s() < 2 * _PAUSE_S:
                 raise
             time.sleep(_PAUSE_S)
     return send()

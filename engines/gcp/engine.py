@@ -53,6 +53,7 @@ from holdfast.engines.gcp.obligations import (
     is_in_use,
     schedule_deletion,
 )
+from holdfast.engines.gcp.provisioning import PolicyLocks
 from holdfast.engines.gcp.records import (
     CONFIG,
     CONSISTENT_AFTER_S,
@@ -156,8 +157,9 @@ class GcpEngine:
             describe_in_use=describe_in_use,
         )
         self.attention = self.removals.attention()
+        locks = PolicyLocks()
         self._accounts = [
-            Accounts(folder, self._google, self._threads, self._secrets, make_key, cleanup=self._cleanup)
+            Accounts(folder, self._google, self._threads, self._secrets, make_key, cleanup=self._cleanup, locks=locks)
             for folder in (ROLESETS, STATIC)
         ]
 

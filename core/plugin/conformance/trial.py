@@ -216,7 +216,7 @@ async def run_side_effect(response: Response, view: MemoryView, *, record: bool 
         added = await response.act.do(SideEffectContext(Deadline(SIDE_EFFECT_S), LATER))
     except StepEnded:
         assert isinstance(response.act, SteppedSideEffect)
-        await response.act.checkpoint(view, NOW)
+        await response.act.checkpoint(view, START)
         view.commit()
         return await run_side_effect(response, view, record=record)
     except NothingDone:

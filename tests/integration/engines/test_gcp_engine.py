@@ -2,8 +2,10 @@
 
 import asyncio
 import base64
+import copy
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -16,7 +18,7 @@ from support.node.engines import engine_node, mount_engine, mounted_node
 from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.common import insecure
-from holdfast.engines.gcp import GcpEngine, credential_issuer
+from holdfast.engines.gcp import GcpEngine, credential_issuer, provisioning
 from holdfast.engines.gcp import client as google
 from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, PROPAGATION_S
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
@@ -110,7 +112,8 @@ async def test_root_rotation_waits_for_key_propagation(cloud: GoogleCloud) -> No
     assert len(cloud.accounts[APP]) == 1
 
 
-async def test_partially_created_account_is_deleted(cloud: GoogleCloud) -> None:
+async def test_partially_created_account_is_deleted(cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(provisioning, "SETBACKS_MAX", 1)
     rig, before = await started(cloud), cloud.everything()
     cloud.slow_to_know = 10_000
     with pytest.raises(Unavailable, match="not propagated"):
@@ -174,7 +177,10 @@ async def test_a_weak_key_can_be_forbidden(cloud: GoogleCloud, monkeypatch: pyte
     assert not cloud.accounts[APP]
 
 
-async def test_a_repeated_write_continues_with_an_account_that_propagates_slowly(cloud: GoogleCloud) -> None:
+async def test_a_repeated_write_continues_with_an_account_that_propagates_slowly(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(provisioning, "SETBACKS_MAX", 1)
     rig, cloud.slow_to_know = await started(cloud), 2 * google._ATTEMPTS
     for _ in range(2):
         with pytest.raises(Unavailable, match="not propagated"):
@@ -276,3 +282,38 @@ async def test_interrupted_creation_leaves_no_account(cloud: GoogleCloud, monkey
     written = {"config": cloud.config()}
     steps = await check_no_orphaned_credentials(monkeypatch, GcpEngine, written, ask, cloud.everything, leased=False)
     assert steps >= 6
+
+
+async def test_parallel_rolesets_take_turns_at_one_policy(cloud: GoogleCloud) -> None:
+    rig = await started(cloud)
+    await asyncio.gather(*(rig.ask("update", f"gcp/roleset/r{number}", KEYS, timeout_s=90) for number in range(6)))
+    assert len(cloud.grants()) == cloud.calls["cloudresourcemanager.projects.setIamPolicy"] == 6
+
+
+async def test_a_write_continues_after_conflicts_throttling_and_propagation(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(provisioning, "_THROTTLED_S", 0)
+    rig = await started(cloud)
+    cloud.conflicts = google._CONFLICT_ATTEMPTS
+    cloud.slow_to_know = google._ATTEMPTS
+    cloud.errors["cloudresourcemanager.projects.getIamPolicy"] = [429]
+    await rig.ask("update", "gcp/roleset/ci", KEYS, timeout_s=90)
+    await work_for(rig, 2)
+    assert len(cloud.grants()) == cloud.calls["iam.projects.serviceAccounts.create"] == 1
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+async def test_a_grant_that_existed_before_stays(cloud: GoogleCloud, is_interrupted: bool) -> None:
+    cloud.policies["shop"] = {"etag": "0", "bindings": copy.deepcopy(GRANTED)}
+    rig = await started(cloud)
+    cloud.lost_responses["cloudresourcemanager.projects.setIamPolicy"] = int(is_interrupted)
+    both = STATIC | {"bindings": BINDINGS.replace("]", ', "roles/editor"]')}
+    with pytest.raises(Unavailable) if is_interrupted else nullcontext():
+        await rig.ask("update", "gcp/static-account/app", both)
+    await rig.ask("update", "gcp/static-account/twin", both)
+    assert len(cloud.grants()) == 2
+    for name in ("app", "twin"):
+        await rig.ask("delete", f"gcp/static-account/{name}")
+    await work_for(rig, 2)
+    assert cloud.policies["shop"]["bindings"] == GRANTED

@@ -1,4 +1,4 @@
-"""What the GCP engine has reported as deleted is gone at Google before its mount is."""
+"""What the GCP engine has reported as deleted is gone at Google, or is still being removed after its mount."""
 
 import asyncio
 from collections.abc import Iterator
@@ -6,16 +6,21 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.google_cloud import GoogleCloud, google_cloud
+from support.node.attention import attention_items
 from support.node.engines import mounted_node, restart_node
+from support.node.obligations import OBLIGATIONS, listed_objects, work_for
 from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.cluster.drill import DRILL_KEY
-from holdfast.core.plugin.side_effects import LATE_S
+from holdfast.core.leases import obligations
+from holdfast.core.plugin.walking import walk
 from holdfast.engines.gcp import GcpEngine
-from holdfast.engines.gcp.records import CONSISTENT_AFTER_S
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.batch import Batch, Put
+from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.transaction import Transaction
 
 APP = "app@shop.iam.gserviceaccount.com"
 MOUNT = "team/sys/mounts/gcp"
@@ -66,8 +71,9 @@ async def test_removal_finishes_the_queued_deletions(cloud: GoogleCloud, path: s
 
 @pytest.mark.parametrize("outage", ["/", "/cloudresourcemanager"])
 @pytest.mark.parametrize("path", REMOVALS)
-async def test_mount_stays_during_an_outage(cloud: GoogleCloud, path: str, outage: str) -> None:
+async def test_mount_stays_during_an_outage_below_level_6(cloud: GoogleCloud, path: str, outage: str) -> None:
     node = await node_with_accounts(cloud)
+    await set_level(node, FeatureLevel.V0_6)
     await delete_accounts(node)
     cloud.outage = outage
     with pytest.raises(FailedPrecondition, match=r"nothing was removed.*503"):
@@ -84,6 +90,81 @@ async def test_abandoned_deletions_are_named(cloud: GoogleCloud) -> None:
     response = await node.respond("delete", MOUNT, {"abandon_deletions": True})
     assert all(email in str(response.warnings) for email in cloud.accounts.keys() - {ENGINE})
     assert "gcp/" not in await node.ask("read", "team/sys/mounts")
+    await work_for(node, 1)
+    assert APP in str(await listed_objects(node, "left_in_place"))
+    assert not await has_credentials(node)
+
+
+async def has_credentials(node: CoreNode) -> bool:
+    return any(path.endswith("config/root") for path in await walk(Transaction(node.consensus, node.barrier), "shared"))
+
+
+@pytest.mark.parametrize("level", [FeatureLevel.V0_6, FeatureLevel.V0_7])
+@pytest.mark.parametrize("path", REMOVALS)
+async def test_obligations_and_credentials_outlive_the_mount(
+    cloud: GoogleCloud, path: str, level: FeatureLevel
+) -> None:
+    node = await node_with_accounts(cloud)
+    cloud.outage = "/"
+    await set_level(node, level)
+    await delete_accounts(node)
+    await set_level(node, FeatureLevel.V0_7)
+    assert APP in str((await node.respond("delete", path)).warnings)
+    assert [item["reason"] for item in await attention_items(node)] == ["not_revoked"] * 2
+    await node.ask("delete", "sys/namespaces/team")
+    node = restart_node(node)
+    await work_for(node, 1)
+    assert len(await listed_objects(node, "pending")) == 2
+    assert all("503" in item["last_error"] for item in await attention_items(node))
+    cloud.outage = ""
+    await work_for(node, 2)
+    assert_nothing_is_left(cloud)
+    assert await attention_items(node) == []
+    assert not await has_credentials(node)
+
+
+async def test_garbage_collection_queues_what_the_request_had_no_room_for(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(obligations, "_WRITTEN_BYTES_MAX", 0)
+    node = await node_with_accounts(cloud)
+    cloud.outage = "/"
+    await delete_accounts(node)
+    await node.ask("delete", MOUNT)
+    cloud.outage = ""
+    await work_for(node, 4)
+    assert_nothing_is_left(cloud)
+
+
+@pytest.mark.parametrize("path", REMOVALS)
+async def test_forced_revocation_lists_the_objects_and_deletes_the_credentials(cloud: GoogleCloud, path: str) -> None:
+    node = await node_with_accounts(cloud)
+    cloud.outage = "/"
+    await delete_accounts(node)
+    await node.ask("delete", path)
+    await node.ask(
+        "update",
+        ("team/sys/leases/revoke-force/" if path == MOUNT else "sys/leases/revoke-force/team/") + "gcp/obligations",
+    )
+    await work_for(node, 2)
+    assert APP in str(await listed_objects(node, "left_in_place"))
+    assert not await has_credentials(node)
+
+
+async def test_objects_left_in_place_are_listed_in_their_namespace_until_dismissed(cloud: GoogleCloud) -> None:
+    node = await node_with_accounts(cloud)
+    await node.ask("update", "sys/namespaces/other")
+    in_use = await listed_objects(node, "in_use")
+    assert all(email in str(in_use) for email in cloud.accounts)
+    await node.ask("delete", MOUNT)
+    await work_for(node, 1)
+    item = (await node.ask("read", f"team/{OBLIGATIONS}"))["items"][0]
+    assert item["mount"] == "gcp/"
+    assert await listed_objects(node, "left_in_place", namespace="other") == []
+    await node.ask("delete", f"other/{OBLIGATIONS}/{item['id']}")
+    assert await listed_objects(node, "left_in_place") == in_use
+    await node.ask("delete", f"team/{OBLIGATIONS}/{item['id']}")
+    assert await listed_objects(node, "left_in_place") == []
 
 
 async def test_accounts_that_were_not_deleted_stay(cloud: GoogleCloud) -> None:
@@ -155,6 +236,7 @@ async def test_forbidden_resource_blocks_the_removal_only_if_its_account_remains
     cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = await node_with_accounts(cloud)
+    await set_level(node, FeatureLevel.V0_6)
     await node.ask("delete", "team/gcp/static-account/app")
     with monkeypatch.context() as patch:
         patch.setattr(cloud, "_policy", lambda *_: (403, {}))
@@ -172,10 +254,11 @@ async def test_missing_key_counts_as_deleted_only_after_the_propagation_delay(cl
     node = await node_with_accounts(cloud)
     await node.ask("read", "team/gcp/roleset/ci/key")
     cloud.stale_keys = 100
-    with pytest.raises(FailedPrecondition, match=r"nothing was removed.*may still appear"):
-        await node.ask("delete", MOUNT)
-    node.jobs.advance(CONSISTENT_AFTER_S)
-    await node.ask("delete", MOUNT)
+    assert "may still appear" in str((await node.respond("delete", MOUNT)).warnings)
+    await work_for(node, 7)
+    assert [item["last_error"] for item in await attention_items(node)] == [""]
+    await work_for(node, 3)
+    assert await attention_items(node) == []
 
 
 async def test_leased_key_of_a_deleted_roleset_causes_no_wait(cloud: GoogleCloud) -> None:
@@ -192,10 +275,8 @@ async def test_account_of_a_failed_write_is_deleted_once_the_write_has_ended(clo
     with pytest.raises(FailedPrecondition, match="check the roles"):
         await node.ask("update", "team/gcp/roleset/ci", {"bindings": BINDINGS.replace("viewer", "mistyped")})
     await delete_accounts(node)
-    with pytest.raises(FailedPrecondition, match=r"nothing was removed.*a write"):
-        await node.ask("delete", MOUNT)
-    node.jobs.advance(LATE_S)
-    await node.ask("delete", MOUNT)
+    assert "a write" in str((await node.respond("delete", MOUNT)).warnings)
+    await work_for(node, 2)
     assert_nothing_is_left(cloud)
 
 
@@ -211,7 +292,6 @@ async def test_deletion_during_the_removal_is_not_lost(cloud: GoogleCloud, monke
         return answer(*request)
 
     monkeypatch.setattr(cloud, "answer", delete_meanwhile)
-    with pytest.raises(FailedPrecondition, match="nothing was removed"):
-        await node.ask("delete", MOUNT)
     await node.ask("delete", MOUNT)
+    await work_for(node, 1)
     assert_nothing_is_left(cloud)

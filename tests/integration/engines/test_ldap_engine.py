@@ -10,10 +10,11 @@ from support.core_node import CoreNode
 from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
+from support.node.obligations import listed_objects, work_for
 from support.samples.ldap import CREATION, DELETION
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 
-from holdfast.engines.ldap import LdapEngine, client
+from holdfast.engines.ldap import LdapEngine, client, revocation
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 
@@ -309,3 +310,51 @@ def test_credential_type_selects_the_racf_attribute(credential_type: str, attrib
     connection, settings = mock.Mock(), Config(url="", binddn="", schema="racf", credential_type=credential_type)
     client._replace_password(connection, settings, "racfid=a", "short")
     assert attribute in connection.modify.call_args.args[1]
+
+
+async def revoke_all(rig: CoreNode) -> None:
+    await rig.ask("update", "sys/leases/revoke-prefix/ldap", {"sync": True})
+
+
+def delete_entry(directory: Slapd, dn: str) -> None:
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.delete(dn)
+
+
+@pytest.mark.parametrize("knows_entries", [True, False])
+async def test_revocation_fails_while_deletion_ldif_misses_the_account(
+    directory: Slapd, monkeypatch: pytest.MonkeyPatch, knows_entries: bool
+) -> None:
+    if not knows_entries:
+        lease_data = revocation.lease_data
+        monkeypatch.setattr(revocation, "lease_data", lambda *arguments: {"steps": lease_data(*arguments)["steps"]})
+    rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": DELETION.replace("people", "x")})
+    [dn] = (await rig.ask("read", "ldap/creds/web"))["distinguished_names"]
+    with pytest.raises(FailedPrecondition, match="still exists"):
+        await revoke_all(rig)
+    delete_entry(directory, dn)
+    await revoke_all(rig)
+
+
+async def test_account_that_deletion_ldif_only_disables_stays_and_is_listed(directory: Slapd) -> None:
+    disabling = f"dn: uid={{{{.Username}}}},{PEOPLE}\nchangetype: modify\ndelete: userPassword\n-\n"
+    rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": disabling})
+    [dn] = (await rig.ask("read", "ldap/creds/web"))["distinguished_names"]
+    await revoke_all(rig)
+    assert "creds/web" in str(await listed_objects(rig, "left_in_place"))
+    delete_entry(directory, dn)
+
+
+async def test_missing_account_is_looked_for_at_its_own_servers_until_it_has_replicated(directory: Slapd) -> None:
+    rig = await started(directory, web={"creation_ldif": CREATION, "deletion_ldif": DELETION})
+    [dn] = (await rig.ask("read", "ldap/creds/web"))["distinguished_names"]
+    delete_entry(directory, dn)
+    await rig.ask("update", "ldap/config", config(directory, url=directory.plain))
+    with pytest.raises(FailedPrecondition, match="another server"):
+        await revoke_all(rig)
+    await rig.ask("update", "ldap/config", config(directory, url=f"{directory.plain},{directory.secure}"))
+    await revoke_all(rig)
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.add(dn, "inetOrgPerson", {"cn": "late", "sn": "late"})
+    await work_for(rig, 1)
+    assert dn not in people(directory)

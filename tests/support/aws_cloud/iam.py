@@ -43,6 +43,10 @@ def perform(state: State, caller: Key, action: str, parameters: dict[str, Any]) 
     """Return an action's result. Raises AwsError."""
     if action == "CreateUser":
         return _create_user(state, parameters)
+    if action == "DeleteVirtualMFADevice":  # source: the model, which requires the deactivation first
+        if any(parameters["SerialNumber"] in user.attachments.get("mfa_devices", ()) for user in state.users.values()):
+            raise AwsError("DeleteConflict")
+        return {}
     if action == "GetRole":
         return _describe("Role", _find(state, state.roles, parameters["RoleName"]))
     user = _find(state, state.users, parameters.get("UserName", caller.owner.name))

@@ -193,6 +193,8 @@ _LEASES = [
     *_as("<owner>", read("m/creds/web"), read("m/creds/web").saving("<lease>", lambda response: response.lease_id)),
     listing("sys/leases/lookup/m/creds/web"),
     read("sys/leases/count", type="irrevocable"),
+    read("sys/leases/obligations"),
+    delete("sys/leases/obligations/missing").undone(),
     read("sys/attention"),
     read("sys/restore-repair"),
     write("sys/restore-repair/dismiss", ids=["root/missing"]).undone(),

@@ -53,6 +53,9 @@ class FakeGoogle(GoogleClient):
     ) -> None:
         """Accept any binding."""
 
+    def granted_roles(self, api_context: ApiContext, email: str, resource: str, until: Deadline) -> list[str]:
+        return []
+
     def add_key(self, api_context: ApiContext, email: str, certificate: x509.Certificate, until: Deadline) -> str:
         if email not in self.accounts:
             raise NothingDone(FailedPrecondition("there is no such account"))

@@ -11,7 +11,10 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.node.attention import attention_items
+from support.node.jobs import LeaderJobs
+from support.node.obligations import listed_objects, work_for
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.aws import AwsMethod
@@ -20,6 +23,7 @@ from holdfast.auth.gcp import GcpMethod
 from holdfast.core.plugin.helpers.credentials.key_rotation import PROPAGATION_S
 from holdfast.engines.aws import AwsEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
+from holdfast.storage.feature_level import FeatureLevel
 
 PEM = rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 METHODS = {"aws": AwsMethod, "azure": AzureMethod, "gcp": GcpMethod}
@@ -91,6 +95,7 @@ def provider() -> Iterator[Provider]:
 
 async def configured(provider: Provider, kind: str) -> CoreNode:
     node = await CoreNode(methods=[METHODS[kind]()]).bootstrap()
+    node.jobs = LeaderJobs(node, [], [METHODS[kind]()])
     await node.ask("update", f"sys/auth/{kind}", {"type": kind})
     await node.ask("update", *provider.config(kind))
     return node
@@ -166,8 +171,37 @@ async def test_a_key_that_an_operator_has_written_again_is_not_deleted(provider:
 
 
 @pytest.mark.parametrize("kind", METHODS)
-async def test_disabling_the_method_first_deletes_the_previous_key(provider: Provider, kind: str) -> None:
+@pytest.mark.parametrize("level", [FeatureLevel.V0_6, FeatureLevel.V0_7])
+async def test_previous_key_is_deleted_after_the_method_is_disabled(
+    provider: Provider, kind: str, level: FeatureLevel
+) -> None:
     node = await configured(provider, kind)
+    await set_level(node, level)
+    await rotate(node, kind)
+    await set_level(node, FeatureLevel.V0_7)
+    provider.unpropagated = {"new"}
+    node.time += PROPAGATION_S
+    await node.ask("delete", f"sys/auth/{kind}")
+    assert len(await attention_items(node)) == 1
+    provider.unpropagated = set()
+    await work_for(node, 1)
+    assert provider.keys == {"new"}
+
+
+async def test_key_of_an_interrupted_rotation_is_listed(provider: Provider, monkeypatch: pytest.MonkeyPatch) -> None:
+    node = await configured(provider, "gcp")
+    monkeypatch.setattr(provider, "key_file", lambda _key: {})
+    with pytest.raises(HoldfastError):
+        await rotate(node, "gcp")
+    await work_for(node, 2)
+    assert provider.keys == {"old", "new"}
+    assert "unfinished rotate-root" in str(await listed_objects(node, "left_in_place"))
+
+
+@pytest.mark.parametrize("kind", METHODS)
+async def test_method_stays_until_the_previous_key_is_deleted_below_level_6(provider: Provider, kind: str) -> None:
+    node = await configured(provider, kind)
+    await set_level(node, FeatureLevel.V0_6)
     await rotate(node, kind)
     provider.unpropagated = {"new"}
     node.time += PROPAGATION_S

@@ -12,13 +12,15 @@ from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.aws.instances import Seen
 from holdfast.auth.kerberos import KerberosMethod
 from holdfast.core.background import schedule_review
+from holdfast.core.plugin import obligations
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.helpers.crypto import hsm
 from holdfast.core.plugin.helpers.due_index import DELAY_S_MAX, due_at, review_due
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.records import find, save
+from holdfast.core.plugin.records import save
 from holdfast.engines.gcp.engine import GcpEngine
-from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, DOOMED, PendingDeletion, schedule_deletion
+from holdfast.engines.gcp.obligations import OBLIGATIONS, schedule_deletion
+from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, PendingDeletion
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.pki.acme.challenges import run_acme_step
 from holdfast.engines.transform import TransformEngine
@@ -112,12 +114,14 @@ async def test_gcp_deletion_is_brought_forward() -> None:
     future_s = NOW.timestamp() + YEAR_S
     latest_s = NOW.timestamp() + CONSISTENT_AFTER_S
     view = MemoryView()
-    late = schedule_deletion(view, "a", PendingDeletion(email="a@example.com", writing_until=future_s), future_s)
+    late = due_at(future_s, obligations.FOLDER, "a")
+    await schedule_deletion(view, "a", PendingDeletion(email="a@example.com", writing_until=future_s), future_s)
     view.commit()
     context = PeriodicContext(NOW, os.urandom, review=lambda _view, _folder, correct: correct(late.partition("/")[2]))
     await GcpEngine().periodic(context, view)
-    assert await view.get(due_at(latest_s, DOOMED, "a")) is not None
-    assert (await find(view, f"{DOOMED}/a", PendingDeletion)).writing_until == latest_s
+    view.commit()
+    await GcpEngine().periodic(PeriodicContext(NOW + timedelta(seconds=2 * CONSISTENT_AFTER_S), os.urandom), view)
+    assert (await OBLIGATIONS.load(view, "a")).writing_until == latest_s + 2 * CONSISTENT_AFTER_S
 
 
 async def test_unused_hsm_key_is_destroyed_after_the_usual_delay() -> None:

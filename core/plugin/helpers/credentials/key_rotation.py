@@ -1,6 +1,6 @@
 """Root rotation for an auth method whose provider generates the key, and allows two keys at a time.
 
-The new key is created and stored first. An obligation later deletes the previous key, using the new one, so the previous
+The new key is created and stored first. An obligation deletes the previous key, using the new one, so the previous
 key remains until the new one is known to work. A rotation that is interrupted before the new key is stored may leave a
 key whose secret nobody has. Nothing tells it from another client's key, so it is listed as left in place.
 

@@ -372,3 +372,20 @@ async def test_unmount_at_a_secondary_finishes_the_primarys_queued_deletion(is_c
         await secondary.ask("delete", "sys/mounts/db")
         assert engine.users == 0
         assert "db/" not in await primary.ask("read", "sys/mounts")
+
+
+@pytest.mark.parametrize("is_local", [True, False])
+@virtual
+async def test_secondary_fulfills_an_obligation_after_the_unmount(is_local: bool) -> None:
+    engine = QueueEngine()
+    engine.is_down = True
+    async with primary_and_secondary(engine) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/db", {"type": "users", "local": is_local})
+        await secondary.catch_up(primary)
+        await secondary.ask("update", "db/config")
+        await (primary if is_local else secondary).ask("delete", "sys/mounts/db")
+        await secondary.catch_up(primary)
+        await run_due_work(housekeeper(secondary))
+        engine.is_down = False
+        await revoke_due_leases(secondary, engine)
+        assert engine.users == 0

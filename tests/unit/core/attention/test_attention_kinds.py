@@ -16,7 +16,8 @@ from holdfast.core.plugin.helpers.due_index import due_at
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database.records import Config
 from holdfast.engines.gcp import GcpEngine
-from holdfast.engines.gcp.records import PendingDeletion, schedule_deletion
+from holdfast.engines.gcp.obligations import schedule_deletion
+from holdfast.engines.gcp.records import PendingDeletion
 from holdfast.engines.transit import TransitEngine, store
 from holdfast.server import plugins
 
@@ -122,7 +123,7 @@ async def test_failing_cleanup_of_a_google_account_is_listed() -> None:
     with faulty_peer("refuses") as port:
         node = await mounted_node(GcpEngine(), {"config": {"endpoint": f"http://127.0.0.1:{port}"}})
         async with edit_mount(node, "gcp/") as view:
-            schedule_deletion(view, "a", PendingDeletion(email="amy@shop.test", whole=True), node.time)
+            await schedule_deletion(view, "a", PendingDeletion(email="amy@shop.test", whole=True), node.time)
         assert await errors(node) == {}
         await node.jobs.run_periodic(20)
     (item,) = await attention_items(node)

@@ -91,8 +91,8 @@ async def test_a_user_that_has_not_propagated_is_deleted_later(
     rig, aws.errors["delete_user"] = await started(), ["NoSuchEntity"] * 2
     await set_level(rig, level)
     await create_and_revoke(rig)
-    rig.jobs.advance(620)
-    await rig.jobs.run_periodic()
+    await rig.jobs.run_periodic(70)
+    await rig.jobs.run_periodic(550)
     assert len(aws.calls["delete_user"]) == deleted
 
 
