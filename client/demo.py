@@ -28,6 +28,8 @@ from holdfast.client.local_node import LOOPBACK, LocalClusterError, LocalNode, P
 SHARES_FILE = "INSECURE-shares.txt"
 ENVIRONMENT_FILE = "env.sh"
 AUDIT_FOLDER = "audit"
+STARTUP_S = 600.0
+"""How long each node may take for each step of its startup. A busy machine is slow, and Ctrl-C ends the wait."""
 RESTART_AFTER_S = 3.0
 REFRESH_S = 1.0
 DRAWS = 4
@@ -77,7 +79,7 @@ def _cluster(directory: Path, nodes: int) -> Iterator[LocalCluster]:
         print(f"resuming the demonstration cluster of {len(cluster.nodes)} nodes in {directory}/")
         with cluster:
             cluster.start()
-            cluster.wait_listening()
+            cluster.wait_listening(STARTUP_S)
             yield cluster
         return
     print(f"creating a demonstration cluster of {nodes} nodes in {directory}/ (certificates, configurations)")
@@ -91,7 +93,7 @@ def new_cluster(directory: Path, nodes: int, ports: Sequence[int]) -> LocalClust
         cluster = LocalCluster.create(directory, nodes, ports=ports if draw == 0 else ())
         cluster.start()
         try:
-            cluster.wait_listening(metrics=True)
+            cluster.wait_listening(STARTUP_S, metrics=True)
         except PortTaken as taken:
             cluster.destroy()
             if draw == DRAWS - 1:
@@ -135,25 +137,24 @@ class Demo:
 
     def __init__(self, cluster: LocalCluster) -> None:
         self.cluster = cluster
+        cluster.ready_s = STARTUP_S
         self.shares_file = cluster.directory / SHARES_FILE
         self.environment_file = cluster.directory / ENVIRONMENT_FILE
         self._ended_at: dict[str, float] = {}
 
     def bring_up(self) -> None:
         """Initialize the cluster if necessary, unseal every node, run sample commands, and print instructions."""
-        initialized = self.shares_file.exists()
-        if not initialized:
+        if not self.shares_file.exists():
             self._initialize()
         shares = self.shares_file.read_text().split()
         for node in self.cluster.nodes:
             self.cluster.unseal(node, shares)
             print(f"{node.node_id} unsealed")
-        print(f"{self.cluster.wait_serving().node_id} leads")
+        print(f"{self.cluster.wait_serving(STARTUP_S).node_id} leads")
         self._enable_audit_log()
-        if not initialized:
-            certs = self.cluster.certs_dir
-            self._show("operator", "pki", "import-ca", f"-cert={certs / 'ca.crt'}", f"-key={certs / 'ca.key'}")
-            self._show("kv", "put", "secret/myapp/db", "username=admin", "password=correct-horse-battery-staple")
+        for marker, arguments in self._setup_steps().items():
+            if marker.exists() and self._show(*arguments):
+                marker.unlink()
         self._show("kv", "get", "secret/myapp/db")
         self._show("operator", "raft", "list-peers")
         self._print_lines_to_paste()
@@ -172,6 +173,15 @@ class Demo:
                 shown = states
             time.sleep(REFRESH_S)
 
+    def _setup_steps(self) -> dict[Path, Sequence[str]]:
+        """Return a new cluster's commands, each by a file that exists until a run has completed it."""
+        certs = self.cluster.certs_dir
+        steps = {
+            "ca": ("operator", "pki", "import-ca", f"-cert={certs / 'ca.crt'}", f"-key={certs / 'ca.key'}"),
+            "secret": ("kv", "put", "secret/myapp/db", "username=admin", "password=correct-horse-battery-staple"),
+        }
+        return {self.cluster.directory / f"pending-{name}": arguments for name, arguments in steps.items()}
+
     def _initialize(self) -> None:
         try:
             result = self.cluster.initialize(shares=5, threshold=3)
@@ -180,6 +190,8 @@ class Demo:
                 f"{self.shares_file} is missing, so the demo cannot unseal its nodes; rm -r"
                 f" {self.cluster.directory} starts over"
             ) from None
+        for marker in self._setup_steps():
+            marker.touch()
         _write_private(self.shares_file, "".join(f"{share}\n" for share in result.shares))
         environment = {
             "HOLDFAST_ADDR": ",".join(self.cluster.addresses),
@@ -203,18 +215,19 @@ class Demo:
     def _enable_audit_log(self) -> None:
         """Enable a small, rotated audit log for audit search, unless the cluster has had one."""
         folder = self.cluster.directory.resolve() / AUDIT_FOLDER
-        if not folder.exists():
-            folder.mkdir(mode=0o700)
+        folder.mkdir(mode=0o700, exist_ok=True)
+        if not any(folder.iterdir()):
             options = f"file_path={folder}/{{node_id}}.log", "rotate_bytes=16MiB", "rotate_max_files=4"
             self._show("audit", "enable", "-path=demo", "file", *options)
 
-    def _show(self, *arguments: str) -> None:
-        """Print and run a `holdfast` command."""
+    def _show(self, *arguments: str) -> bool:
+        """Print and run a `holdfast` command, and return whether it succeeded."""
         print(f"\n$ holdfast {shlex.join(arguments)}", flush=True)
         environment = {**os.environ, **_exports(self.environment_file)}
-        subprocess.run(  # noqa: S603
+        result = subprocess.run(  # noqa: S603
             [sys.executable, "-m", "holdfast.client.cli.main", *arguments], env=environment, check=False
         )
+        return result.returncode == 0
 
     def _print_lines_to_paste(self) -> None:
         victim = self.cluster.nodes[0]

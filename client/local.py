@@ -49,6 +49,8 @@ class LocalCluster:
     def __init__(self, directory: Path, nodes: Sequence[LocalNode]) -> None:
         self.directory = directory
         self.nodes = list(nodes)
+        self.ready_s = READY_S
+        """How long the initialization, and the unsealing of each node, may take."""
 
     @classmethod
     def create(cls, directory: Path, count: int, *, ports: Sequence[int] = ()) -> LocalCluster:
@@ -180,18 +182,18 @@ class LocalCluster:
         Raises PortTaken if a port is in use. Raises LocalClusterError, with the node's last log lines, on timeout or if
         a node exits for another reason.
         """
-        deadline = time.monotonic() + timeout_s
         context = client_context(cafile=self.ca_file)
         context.check_hostname = False
         ports = [(node, port) for node in self.nodes for port in (node.api_port, node.metrics_port)[: 1 + metrics]]
         for node, port in ports:
+            deadline = time.monotonic() + timeout_s
             while not _is_listening(node.host, port, context):
                 if not node.running:
                     if (taken := node.taken_port()) is not None:
                         raise PortTaken(f"{node.node_id} cannot start: port {taken} is in use")
                     raise LocalClusterError(f"{node.node_id} exited at startup:\n{node.log_tail()}")
                 if time.monotonic() > deadline:
-                    raise LocalClusterError(f"{node.node_id} is not listening after {timeout_s} s:\n{node.log_tail()}")
+                    raise _timeout_error(node, "is not listening", timeout_s)
                 time.sleep(0.02)
 
     def client(self, *addresses: str, token: str = "", timeout_s: float = 30.0) -> Client:
@@ -202,15 +204,17 @@ class LocalCluster:
 
     def initialize(self, *, shares: int = 5, threshold: int = 3) -> InitResult:
         """Initialize the cluster as soon as it has a leader."""
-        with self.client() as client:
-            return _once_available(lambda: client.sys.init(shares=shares, threshold=threshold))
+        with self.client(timeout_s=self.ready_s) as client:
+            return _once_available(lambda: client.sys.init(shares=shares, threshold=threshold), self.ready_s)
 
     def unseal(self, node: LocalNode, shares: Sequence[str]) -> None:
         """Wait until the node knows that the cluster is initialized, then submit shares until it is unsealed."""
-        with self.client(node.api_address) as client:
+        with self.client(node.api_address, timeout_s=self.ready_s) as client:
             status = client.sys.seal_status()
-            deadline = time.monotonic() + READY_S
-            while not status.initialized and time.monotonic() < deadline:
+            deadline = time.monotonic() + self.ready_s
+            while not status.initialized:
+                if time.monotonic() > deadline:
+                    raise _timeout_error(node, "has not learned of the initialization", self.ready_s)
                 time.sleep(0.05)
                 status = client.sys.seal_status()
             for share in shares:  # a node that was down may not know the current threshold yet
@@ -270,9 +274,14 @@ class LocalCluster:
         partial.replace(self.directory / MANIFEST)
 
 
-def _once_available(call: Callable[[], T]) -> T:
+def _timeout_error(node: LocalNode, problem: str, timeout_s: float) -> LocalClusterError:
+    reason = node.log_tail() or "it is running but has logged nothing, so the machine may be overloaded: try again"
+    return LocalClusterError(f"{node.node_id} {problem} after {timeout_s:.0f} s:\n{reason}")
+
+
+def _once_available(call: Callable[[], T], timeout_s: float) -> T:
     """Return the result of `call`, retrying while the cluster elects its first leader."""
-    deadline = time.monotonic() + READY_S
+    deadline = time.monotonic() + timeout_s
     while True:
         try:
             return call()

@@ -1,0 +1,66 @@
+"""`make run` on a busy machine, and after a run that ended during its setup."""
+
+import signal
+import time
+from pathlib import Path
+
+import pytest
+
+from holdfast.client import local
+from holdfast.client.demo import Demo, new_cluster
+from holdfast.client.local import LocalCluster
+from holdfast.client.local_node import LocalClusterError
+
+
+class StalledClock:
+    """A clock on which the first pause takes a minute."""
+
+    def __init__(self) -> None:
+        self._stalled_s = 0
+
+    def monotonic(self) -> float:
+        return time.monotonic() + self._stalled_s
+
+    def sleep(self, seconds: float) -> None:
+        self._stalled_s = 60
+        time.sleep(seconds)
+
+
+def interrupt(*_arguments: object) -> None:
+    raise KeyboardInterrupt
+
+
+def test_slow_and_interrupted_setup_is_completed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(local, "time", StalledClock())
+    with new_cluster(tmp_path / "demo", 1, ()) as cluster:
+        with monkeypatch.context() as patch:
+            patch.setattr(local, "time", StalledClock())
+            patch.setattr(cluster, "ready_s", 30)
+            with pytest.raises(LocalClusterError, match="node-1 has not learned of the initialization after 30 s"):
+                cluster.unseal(cluster.nodes[0], ["share"])
+        with monkeypatch.context() as patch:
+            patch.setattr(Demo, "_show", interrupt)
+            with pytest.raises(KeyboardInterrupt):
+                Demo(cluster).bring_up()
+        Demo(cluster).bring_up()
+        assert "password correct-horse-battery-staple" in " ".join(capfd.readouterr().out.split())
+        assert (tmp_path / "demo/audit/node-1.log").stat().st_size
+
+        commands: list[tuple[str, ...]] = []
+        monkeypatch.setattr(Demo, "_show", lambda _demo, *arguments: commands.append(arguments[:2]))
+        Demo(cluster).bring_up()
+        assert commands == [("kv", "get"), ("operator", "raft")], "a completed step is not repeated"
+
+
+def test_timeout_of_a_node_without_log_lines_has_a_reason(tmp_path: Path) -> None:
+    with LocalCluster.create(tmp_path / "local", 1) as cluster:
+        (node,) = cluster.nodes
+        node.start()
+        node.signal(signal.SIGSTOP)
+        node.log_file.unlink()
+        with pytest.raises(LocalClusterError, match="has logged nothing"):
+            cluster.wait_listening(0)
+        node.kill()
