@@ -132,7 +132,7 @@ _IMPORT: Mapping[str, Field] = {
 }
 _REMOVAL = {
     "abandon_deletions": Boolean(
-        "Disable the mount even if accounts or keys that it has queued for deletion remain. Warnings name them."
+        "Give up the queued deletions of accounts and keys that fail, instead of keeping them. Warnings name them."
     )
 }
 _MOUNT = {"path": "Path of the mount. Append /tune for its settings."}

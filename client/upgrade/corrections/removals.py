@@ -1,0 +1,31 @@
+"""Corrections of what engines remove in external systems."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.checks import mounts
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="credentials that are not found",
+        change="A revocation fails if `deletion_ldif` misses an account that still exists, or if the credential is not"
+        " found and its `aws`, `kubernetes`, `ldap` or `rabbitmq` mount now uses another server or account",
+        action="Correct `deletion_ldif`. Delete such credentials yourself, and then force their revocation",
+        reason="security",
+        check=mounts("ldap"),
+    ),
+    Correction(
+        area="attachments of IAM users",
+        change="A revoked IAM user is deleted with its console password, MFA devices and other credentials",
+        action="Let the engine list and delete those, if your users get them",
+        reason="security",
+        check="the IAM policy of each `aws` engine",
+    ),
+    Correction(
+        area="earlier Google grants",
+        change="From feature level 6, a `gcp` static account does not revoke a role that existed before it named it",
+        action="Revoke such roles yourself",
+        reason="safety",
+        check="your scripts that delete static accounts",
+    ),
+)
