@@ -20,6 +20,8 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "core.leases.obligations:KeptObligation": "it contains an `Obligation`",
+    "core.plugin.obligations:Obligation": "`ObligationStore.save` writes the release's records below level 6",
     "core.tokens.batch:_PayloadWithIdentity": "`resolve_unstored_identity` returns None below level 6",
     "engines.pki.cluster_urls:ClusterUrls": "`write` rejects an override below level 6",
     "engines.pki.freshness:Heartbeat": "max_staleness is rejected below level 6",
@@ -45,6 +47,7 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "core.plugin.left_in_place:LeftInPlace": "local/left-in-place/, which is only displayed",
     "engines.transform.records:History": "history/, which only rejects values, and only for the key that it names",
     "engines.pki.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",
     "engines.pki.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
@@ -54,6 +57,7 @@ SEPARATE: dict[str, str] = {
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
 
 NOT_STORED: set[str] = {
+    "engines.aws.client:AccessKey",
     "cluster.raft.consensus:ConsensusStatus",
     "cluster.raft.messages:LogReport",
     "cluster.raft.messages:ReadIndex",
