@@ -230,6 +230,7 @@ class WritePath:
         secondary = self._stages.secondary
         primary = secondary.primary
         without_primary = primary is not None and not primary.reachable
+        txn.lacks_primary = without_primary
         if admitted.stores:
             stages.check_disk_space()
         if login is not None:

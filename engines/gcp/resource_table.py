@@ -1,4 +1,4 @@
-"""The Google Cloud resources that have an IAM policy. `make reference` generates this from the discovery documents."""
+"""The Google Cloud resources that have an IAM policy. `make reference` generates this from discovery documents."""
 
 # ruff: noqa: E501
 # fmt: off
@@ -509,4 +509,5 @@ RESOURCE_TYPES: tuple[tuple[str, str, str, str], ...] = (
 
 # The service of a relative name that several services have, if it was once unambiguous.
 DEFAULT_SERVICES: dict[str, str] = {
+    "projects/*/locations/*/datasets/*": "healthcare",
 }
