@@ -30,7 +30,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -185,6 +185,10 @@ reversals: dev ## reverse ciphertexts, encoded values and identity tokens after 
 compare-ca-histories: SEEDS = 200
 compare-ca-histories: dev ## run SEEDS=200 random histories of CAs and revocations on Holdfast and on real Vault (SEEDS=17:17 repeats seed 17)
 	@HOLDFAST_HISTORY_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m slow tests/integration/differential/test_ca_histories.py
+
+compare-postgresql: SEEDS = 200
+compare-postgresql: dev ## run SEEDS=200 random histories of PostgreSQL users on Holdfast and on real Vault, with a standby and PgBouncer (SEEDS=17:17 repeats seed 17)
+	@HOLDFAST_HISTORY_SEEDS=$(SEEDS) $(PYTEST) -s --no-skips -m slow tests/integration/differential/test_postgresql_histories.py
 
 mutants-ca-histories: SEED =
 mutants-ca-histories: dev ## inject known chain and revocation faults, and check that compare-ca-histories finds each from random seeds (SEED=17 starts there)

@@ -13,7 +13,7 @@ import structlog
 
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.background.throttle import throttle
-from holdfast.core.leases import obligations
+from holdfast.core.leases import obligations, repointing
 from holdfast.core.leases.expiration import any_left
 from holdfast.core.leases.retention import RetentionScan
 from holdfast.core.leases.revocation_jobs import end_mount
@@ -83,6 +83,8 @@ class GarbageCollector:
     async def step(self, txn: Transaction) -> bool:
         """Delete one page of the data of disabled mounts and deleted namespaces. Return whether more may be ready."""
         tables = await self._index.tables()
+        if await repointing.list_next_page(txn):
+            return True
         for index in (SHARED_INDEX, LOCAL_INDEX):
             if await self._collect_connections(txn, index):
                 return True
@@ -104,7 +106,7 @@ class GarbageCollector:
         """
         await self._revoke_leases_of_removed(txn)
         tables = await self._index.tables()
-        if await self._collect_connections(txn, LOCAL_INDEX):
+        if await repointing.list_next_page(txn) or await self._collect_connections(txn, LOCAL_INDEX):
             return True
         if tables is self._clean:
             return False

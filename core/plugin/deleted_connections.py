@@ -1,6 +1,6 @@
 """Retains a deleted connection, for the sole purpose of revoking the leases that were issued through it.
 
-connection-deletions             in the mount: the number of connections deleted so far
+connection-deletions             in the mount: the number of connections deleted or repointed so far
 deleted-connections/<path>/<n>   in the mount: the record that deletion number n removed from <path>
 <index>/<mount UUID>.<n>         a `Retention`, with which `leases/retention.py` deletes that record
 
@@ -65,13 +65,18 @@ async def retain(view: StorageView, path: str, **selector: str) -> None:
     record = await view.get(path)
     if record is None or not isinstance(view, View):  # there are no leases outside a node
         return
+    retention = await retain_in(view, f"{FOLDER}/{path}", selector)
+    transaction_of(view).put(retention.path, record)
+
+
+async def retain_in(view: View, folder: str, selector: dict[str, str]) -> Retention:
+    """Reserve a path in a folder, for a record that is deleted once the connection's present leases have ended."""
     number = await _count_deletions(view) + 1
-    retained = f"{FOLDER}/{path}/{number}"
     records.save(view, _COUNTER, _Counter(deletions=number))
-    view.put(retained, record)
     mount = view.prefix.rpartition("/")[2]
-    retention = Retention(mount=mount, number=number, path=f"{view.prefix}/{retained}", selector=selector)
+    retention = Retention(mount=mount, number=number, path=f"{view.prefix}/{folder}/{number}", selector=selector)
     records.save(transaction_of(view), _index_path(view, number), retention)
+    return retention
 
 
 async def find_for_revocation(

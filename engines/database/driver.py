@@ -130,5 +130,15 @@ def redact_url(url: str) -> str:
     return re.sub(rf"({start}[^:/@]*:)(.*)(?=@)", _mask_password, url, count=1, flags=re.DOTALL)
 
 
+def name_servers(url: str) -> str:
+    """Return the hosts and ports of a connection URL, without its credentials, database and options."""
+    options = re.findall(r"(?:^|[\s?&;])(\w+)\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&;]*)", url)
+    parts = sorted(f"{name}={value}" for name, value in options if name in ("host", "hostaddr", "port", "server"))
+    if not re.match(r"\s*\w+\s*=", url):
+        location = re.sub(r"^[\w+]+://|(?<=[?&])(user|\w*password)=[^&]*", "", url).rpartition("@")[2]
+        parts.insert(0, re.split("[/?]", location)[0])
+    return " ".join(parts).strip()
+
+
 def _mask_password(found: re.Match[str]) -> str:
     return found[0] if found[2].strip("'") == PASSWORD else f"{found[1]}*****"

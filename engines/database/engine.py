@@ -13,6 +13,7 @@ import msgspec
 import structlog
 
 from holdfast.common import insecure
+from holdfast.core.leases.repointing import Repointing
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -69,7 +70,7 @@ from holdfast.engines.database.credential_types import (
     key_config,
 )
 from holdfast.engines.database.diagnostics import INVENTORY, diagnose_mount
-from holdfast.engines.database.driver import Revocation, Tls, redact_url
+from holdfast.engines.database.driver import Revocation, Tls, name_servers, redact_url
 from holdfast.engines.database.driver_parameters import DRIVER_PARAMETERS, pop_driver_parameters
 from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, check_allowed, is_allowed
 from holdfast.engines.database.records import (
@@ -417,9 +418,17 @@ class DatabaseEngine:
         name = ctx.fields["name"]
         before = await find(view, CONFIG, name, Config)
         after = await self._build_config(ctx, view, before)
-        if not after.verify_connection and after.binary is None:
+        repointing = _find_repointing(name, before, after)
+        warnings = await repointing.warn(view) if repointing else ()
+
+        async def store(view: StorageView) -> None:
             save(view, CONFIG, name, after)
-            return Response()
+            if repointing:
+                await repointing.save(view)
+
+        if not after.verify_connection and after.binary is None:
+            await store(view)
+            return Response(warnings=warnings)
 
         async def verify(context: SideEffectContext) -> None:
             nonlocal after
@@ -434,10 +443,10 @@ class DatabaseEngine:
         async def record(view: StorageView) -> None:
             if await find(view, CONFIG, name, Config) != before:
                 raise Conflict("the connection was changed concurrently: read it, then retry")
-            save(view, CONFIG, name, after)
+            await store(view)
 
         side_effect = SideEffect(do=verify, record=record, destination=ctx.fields["name"])
-        return Response(act=side_effect, used_undeclared=after.binary is not None)
+        return Response(act=side_effect, warnings=warnings, used_undeclared=after.binary is not None)
 
     async def import_config(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Store a connection from a Vault snapshot without connecting, even if `verify_connection` is true."""
@@ -753,6 +762,17 @@ async def _find_server(context: LeaseContext, view: StorageView) -> str | None:
         return address
     role = await find(view, ROLES, private["role"], Role) or await find(view, DELETED_ROLES, private["role"], Role)
     return "\n".join((address, *(role.revocation_statements if role else ())))
+
+
+def _find_repointing(name: str, before: Config | None, after: Config) -> Repointing | None:
+    if before is None or _name_servers(before) == _name_servers(after):
+        return None
+    previous = "its server" if before.binary else _name_servers(before)  # a plugin's URL may have any form
+    return Repointing(previous=previous, selector={"db_name": name})
+
+
+def _name_servers(config: Config) -> str:
+    return name_servers(str(config.settings.get("connection_url") or config.settings.get("url") or config.address))
 
 
 async def _find_connection_name(view: StorageView, folder: str, name: str) -> str:

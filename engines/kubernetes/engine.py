@@ -13,6 +13,7 @@ from typing import Annotated, Any
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.core.leases.repointing import Repointing
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -243,6 +244,11 @@ class KubernetesEngine:
                         f"{name} is missing: send it, or turn on Vault mode to use the node's own pod", field=name
                     )
         warnings = insecure.accept(_config_risks(config))
+        if before.kubernetes_host != config.kubernetes_host and await view.get(CONFIG) is not None:
+            previous = before.kubernetes_host or "the node's own cluster"
+            repointing = Repointing(previous=previous, account_fields=(("account", "name"),))
+            warnings += await repointing.warn(view)
+            await repointing.save(view)
         save(view, CONFIG, config)
         return Response(warnings=warnings)
 

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.core.leases.repointing import Repointing
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -228,6 +229,10 @@ class LdapEngine:
         if ctx.vault_mode and ctx.data["userattr"] is not None:  # a snapshot import uses gRPC
             config = msgspec.structs.replace(config, is_userattr_cleared=not config.userattr)
         warnings = insecure.accept(config.risks())
+        if before is not None and before.url != config.url:
+            repointing = Repointing(previous=before.url, account_fields=(("account",), ("steps", -1, "dn")))
+            warnings += await repointing.warn(view)
+            await repointing.save(view)
         save(view, f"{CONFIG}/{ROOT}", config)
         return Response(warnings=warnings)
 

@@ -15,6 +15,7 @@ import msgspec
 
 from holdfast.common import insecure, json_codec
 from holdfast.common.random_text import random_text
+from holdfast.core.leases.repointing import Repointing
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -28,6 +29,7 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
+    deleted_connections,
 )
 from holdfast.core.plugin.declared import updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
@@ -199,15 +201,23 @@ class RabbitmqEngine:
         check_http_url(connection.connection_uri, "connection_uri")
         warnings = insecure.accept(_risks(connection))
         trust_of(connection.certificate, "certificate")
-        if not verify:
+        before = await find(view, CONNECTION, Connection)
+        repointing = None
+        if before is not None and before.connection_uri != connection.connection_uri:
+            repointing = Repointing(previous=before.connection_uri)
+            warnings += await repointing.warn(view)
+
+        async def record(view: StorageView) -> None:
             save(view, CONNECTION, connection)
+            if repointing:
+                await repointing.save(view)
+
+        if not verify:
+            await record(view)
             return Response(warnings=warnings)
 
         async def do(context: SideEffectContext) -> None:
             await self._threads(self._broker.check, connection, context.until)
-
-        async def record(view: StorageView) -> None:
-            save(view, CONNECTION, connection)
 
         return Response(act=SideEffect(do=do, record=record), warnings=warnings)
 
@@ -265,6 +275,7 @@ class RabbitmqEngine:
             await self._threads(self._broker.make_user, connection, role, user, password, context.until)
 
         private = {"username": user} | issuing_server.lease_data(connection.connection_uri)
+        private |= await deleted_connections.lease_data(view)
         return Response(
             data={"username": user, "password": password},
             lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private=private),

@@ -43,6 +43,7 @@ PARTS = {
     "compare-ca-histories": "make compare-ca-histories",
     "simulate-agent": "make simulate-agent",
     "compare-agents": "make compare-agents",
+    "compare-postgresql": "make compare-postgresql",
     "compare-releases": "make compare-releases OLDER= NEWER= AREAS=",
     "network-matrix": "make network-matrix ROWS=",
     "azure-clients": "make test-azure-clients",

@@ -47,6 +47,8 @@ GATED: dict[str, str] = {
 """The new or changed fields and types that wait for the next feature level, each with what enforces that."""
 
 SEPARATE: dict[str, str] = {
+    "core.leases.repointing:Repointing": "previous-servers/, which the release deletes like a deleted connection",
+    "core.leases.repointing:_Progress": "local/repointed/, which the release does not list",
     "core.plugin.left_in_place:LeftInPlace": "local/left-in-place/, which is only displayed",
     "engines.transform.records:History": "history/, which only rejects values, and only for the key that it names",
     "engines.pki.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",

@@ -110,6 +110,23 @@ async def test_a_removed_mount_stays_until_the_secondary_has_revoked_its_credent
 
 
 @virtual
+async def test_a_secondary_lists_its_own_leases_of_a_repointed_connection() -> None:
+    async with primary_and_secondary(DatabaseEngine(Connections({"fake": FakeDriver()}))) as (primary, secondary):
+        await primary.ask("update", "sys/mounts/db", {"type": "database"})
+        await primary.ask("update", "db/config/c", {"plugin_name": "fake", "connection_url": "x", "allowed_roles": "*"})
+        await primary.ask("update", "db/roles/r", {"db_name": "c", "creation_statements": "make {{name}} {{password}}"})
+        await secondary.catch_up(primary)
+        user = (await secondary.ask("read", "db/creds/r"))["username"]
+        await secondary.ask("update", "db/config/c", {"connection_url": "y"})
+        await secondary.ask("read", "db/creds/r")
+        for cluster in (primary, secondary):
+            await run_due_work(housekeeper(cluster))
+        (item,) = (await secondary.ask("read", "sys/leases/obligations"))["items"]
+        assert user in item["object"]
+        assert (await primary.ask("read", "sys/leases/obligations"))["items"] == []
+
+
+@virtual
 async def test_a_deleted_connection_stays_until_the_secondary_has_revoked_its_credentials() -> None:
     driver = FakeDriver()
     async with primary_and_secondary(DatabaseEngine(Connections({"fake": driver}))) as (primary, secondary):
