@@ -53,6 +53,7 @@ NOT_COMPARED = {
     "auth/radius/config": "require_message_authenticator",
     "database/config/*": "plugin_version",
     "identity/oidc/provider/*": "keep_session",
+    "pki/key/*": "enabled",
 }
 
 NOT_IN_CATALOG = (
