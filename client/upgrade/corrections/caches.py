@@ -8,7 +8,7 @@ CORRECTIONS = (
     Correction(
         area="Vault Proxy's access check",
         change="For a `PUT` of only the list `paths` from Vault's Go library, `sys/capabilities-self` omits `read`"
-        " where reading a KV secret would fail or the token has a use limit. It consumes no token use, and its"
+        " where reading a KV secret would fail. Its"
         " rejections, as by a rate limit or a locked namespace, have status 403",
         action="In a Go program that needs only what the policies grant, use `POST`",
         reason="security",
