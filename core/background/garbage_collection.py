@@ -77,6 +77,7 @@ class GarbageCollector:
         self._removed_at_primary: set[str] = set()
         self._after: str | None = None
         self._revoking: set[str] = set()
+        self._obligated: set[str] = set()
         self.dropped = 0
         """The number of mounts fully deleted. Their tokens may need sweeping."""
 
@@ -146,6 +147,7 @@ class GarbageCollector:
         self._retention.clear()
         self._removed_at.clear()  # a restore can bring a removed mount back
         self._revoking.clear()
+        self._obligated.clear()
 
     async def _collect_connections(self, txn: Transaction, index: str) -> bool:
         """Delete the retained connections that no cluster's leases need. Return whether there were any."""
@@ -215,7 +217,7 @@ class GarbageCollector:
         for prefix in table.dropping:
             uuids = [prefix.rpartition("/")[2]]
             has_leases = await self._has_leases(txn, uuids) or self._secondaries_need(txn, table_path, prefix, uuids)
-            if await obligations.keep_all(txn, prefix) or has_leases:  # second, because a revocation can add one
+            if await self._keep_obligations(txn, prefix) or has_leases:  # second, because a revocation can add one
                 continue
             if not await _remove_mount_records(txn, scope, prefix):
                 others = [other for other in table.dropping if other != prefix]
@@ -224,6 +226,14 @@ class GarbageCollector:
                 log.info("mount_dropped", left=len(others))
             return True
         return False
+
+    async def _keep_obligations(self, txn: Transaction, prefix: str) -> bool:
+        if not await obligations.keep_all(txn, prefix):
+            self._obligated.discard(prefix)
+            return False
+        self.dropped += prefix not in self._obligated  # the sweep of an auth method's tokens does not wait
+        self._obligated.add(prefix)
+        return True
 
     async def _has_leases(self, txn: Transaction, uuids: Sequence[str]) -> bool:
         """Return whether removed mounts still have leases, whose revocation needs the mounts' data.

@@ -40,7 +40,7 @@ from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable, fin
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.plugin import Engine, HandlerContext, Response
+from holdfast.core.plugin import Engine, HandlerContext, Response, left_in_place
 from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import Inconsistent
@@ -118,6 +118,7 @@ class Unmounter:
             prefix = await remove(txn)
             if prefix:
                 await note_in_use(queues, txn)
+                left_in_place.note(txn, path, hsm_warnings)
             if prefix and tombstone.mounts:
                 tombstones.save(txn, prefix, tombstone)
 

@@ -252,10 +252,10 @@ class AwsClient:
                 if key["AccessKeyId"] not in known and _created_at(key) >= since + skew_s - _CLOCK_TOLERANCE_S:
                     _delete_if_exists(iam, "delete_access_key", **user, AccessKeyId=key["AccessKeyId"])
 
-    def remove_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> None:
-        """Delete an access key, if it exists."""
+    def remove_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> bool:
+        """Delete an access key, and return whether it was found."""
         user = {"UserName": name} if name else {}
-        _delete_if_exists(_client("iam", root, until), "delete_access_key", **user, AccessKeyId=key_id)
+        return _delete_if_exists(_client("iam", root, until), "delete_access_key", **user, AccessKeyId=key_id)
 
 
 def _detach(iam: _Service, user: str, attachment: tuple[str, str, str, str, str]) -> None:

@@ -56,6 +56,7 @@ from holdfast.core.plugin.times import go_duration
 from holdfast.engines.aws.client import AwsClient, StsRequest
 from holdfast.engines.aws.external_state import ROOT_KEY, find_server
 from holdfast.engines.aws.obligations import (
+    CONSISTENT_AFTER_S,
     OBLIGATIONS,
     ROOT_PATH,
     describe_in_use,
@@ -95,9 +96,6 @@ _TOKEN_S = 3600
 _TOKEN_S_MIN = 900
 _TOKEN_S_MAX = {ASSUMED: 12 * 3600, FEDERATED: 36 * 3600, SESSION: 36 * 3600}
 """The default, minimum and maximum TTLs of STS credentials."""
-
-_CONSISTENT_AFTER_S = 600
-"""The age in seconds after which a user that IAM does not find is assumed not to exist."""
 
 _LEASE: Mapping[str, Field] = {
     "lease": Duration("The initial TTL of an IAM user's lease.", required=True),
@@ -396,7 +394,7 @@ class AwsEngine:
         found = await self._threads.undo(self._cloud.remove_user, root, name)
         if not found:
             await self._check_account(context, root)
-        now, consistent_at = context.now.timestamp(), context.issued.timestamp() + _CONSISTENT_AFTER_S
+        now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
         if not found and now < consistent_at and compatibility.retries_aws_user_removal(await view.feature_level()):
             await OBLIGATIONS.save(view, name, user_obligation(name, due=now + AGAIN_S, search_until=consistent_at))
 
@@ -426,7 +424,11 @@ class AwsEngine:
             await self._root.remove(removal, view)
             return
         root = await load_root(view, vault_mode=removal.vault_mode)
-        removal.was_found = await self._threads(self._cloud.remove_user, root, user, Deadline(SIDE_EFFECT_S / 2))
+        until = Deadline(SIDE_EFFECT_S / 2)
+        if key_id := removal.obligation.target.get("key_id"):
+            removal.was_found = await self._threads(self._cloud.remove_key, root, user, key_id, until)
+        else:
+            removal.was_found = await self._threads(self._cloud.remove_user, root, user, until)
 
 
 def _root_risks(root: RootConfig) -> list[insecure.Risk]:

@@ -1,4 +1,4 @@
-"""The AWS engine's obligations: the keys of a root rotation, and revoked users that IAM did not find."""
+"""The AWS engine's obligations: the keys of a root rotation, and deleted users and keys that IAM did not find."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.diagnostics import stored_records
-from holdfast.core.plugin.helpers.due_index import DUE, delete_entries, due_at, find_entries
+from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, delete_entries, due_at, find_entries
 from holdfast.core.plugin.obligations import Obligation, ObligationStore
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S
@@ -20,13 +20,30 @@ from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, USERS, RootConfig
 
 ROOT_PATH = f"{CONFIG}/{ROOT}"
 
+CONSISTENT_AFTER_S = 600
+"""The age in seconds after which a user or key that IAM does not find is assumed not to exist."""
+
 _ROTATION = "rotation:"
-"""Begins the name of a rotation's obligation. The others are named after IAM users, whose names have no colon."""
+"""Begins the name of a rotation's obligation. A user's has the user's name, which has no colon."""
 
 
 def user_obligation(name: str, *, due: float, search_until: float) -> Obligation:
     """Return the obligation to delete a user."""
     return Obligation(description=f"the IAM user {name}", target={}, account=name, due=due, search_until=search_until)
+
+
+async def search_for_key(view: StorageView, role: StaticRole, key_id: str, now: float) -> None:
+    """Repeat the deletion of a static role's key that IAM did not find, if the key may still appear."""
+    consistent_at = role.rotated + CONSISTENT_AFTER_S
+    if now < consistent_at:
+        obligation = Obligation(
+            description=f"the access key {key_id} of {role.username}",
+            target={"key_id": key_id},
+            account=role.username,
+            due=now + AGAIN_S,
+            search_until=consistent_at,
+        )
+        await OBLIGATIONS.save(view, f"key:{key_id}", obligation)
 
 
 def rotation_name(root: RootConfig) -> str:
@@ -92,6 +109,8 @@ class _LegacyQueue:
         return replace(obligation, problem=max(entries.values()))
 
     async def save(self, view: StorageView, name: str, obligation: Obligation) -> None:
+        if "key_id" in obligation.target:  # there is no such entry
+            return
         if obligation.search_until > obligation.due:
             view.put(due_at(obligation.search_until, *_index_name(name)), b"")
         view.put(due_at(obligation.due, *_index_name(name)), obligation.problem.encode())

@@ -29,6 +29,7 @@ from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, SideEffectContext, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.aws.client import AwsClient
+from holdfast.engines.aws.obligations import search_for_key
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole, load_root
 from holdfast.proto.errors import FailedPrecondition
 
@@ -112,6 +113,7 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
         if role.next_password and not role.tries:
             raise FailedPrecondition("a rotation of this key is in progress: retry in a minute")
         root = await load_root(view, vault_mode=ctx.vault_mode)
+        missing: set[str] = set()
 
         async def do(context: SideEffectContext) -> None:
             if role.next_password:  # a failed rotation may have left an orphaned key
@@ -120,7 +122,8 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
                     self._cloud.delete_unknown_keys, root, role.username, known, role.intended, ctx.now, context.until
                 )
             for key_id in filter(None, (role.key[0], role.before)):
-                await self._threads(self._cloud.remove_key, root, role.username, key_id, context.until)
+                if not await self._threads(self._cloud.remove_key, root, role.username, key_id, context.until):
+                    missing.add(key_id)
 
         async def record(view: StorageView) -> None:
             stored = await find(view, f"{STATIC}/{name}", StaticRole)
@@ -128,6 +131,8 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, RootConfig]):
                 raise FailedPrecondition("the key was rotated concurrently: retry")
             if stored is not None:
                 self._delete_role(view, name, stored)
+            for key_id in missing:
+                await search_for_key(view, role, key_id, ctx.now.timestamp())
 
         return Response(act=SideEffect(do=do, record=record))
 

@@ -261,7 +261,7 @@ class Accounts(Folder[Account]):
         if account is None:
             return response
         name = ctx.random_bytes(12).hex()
-        deletion = self._deletion(ctx, account, key_only=False)
+        deletion = await prior_grants.exclude(view, self._deletion(ctx, account, key_only=False))
         await schedule_deletion(view, name, deletion, ctx.now.timestamp())
         if self.path == STATIC and deletion.key:
             with suppress(FailedPrecondition, BadRecord):  # the deletion stays queued until there are credentials
@@ -326,7 +326,7 @@ class Accounts(Folder[Account]):
             elif checked and not progress.has_changed:
                 await OBLIGATIONS.cancel(view, intent)
                 await prior_grants.update(view, after.email, checked=checked, found=bindings.to_text(progress.prior))
-            await schedule_deletion(view, intent, renewed, renewed.writing_until)
+            await schedule_deletion(view, intent, await prior_grants.exclude(view, renewed), renewed.writing_until)
 
         async def record(view: StorageView) -> None:
             if await self.find(ctx, view) != before:
@@ -335,7 +335,9 @@ class Accounts(Folder[Account]):
             self.save(ctx, view, progress.account)
             if before is not None:
                 replaced = _without(self._deletion(ctx, before, key_only=key_only), after)
-                await schedule_deletion(view, ctx.random_bytes(12).hex(), replaced, now)
+                await schedule_deletion(
+                    view, ctx.random_bytes(12).hex(), await prior_grants.exclude(view, replaced), now
+                )
 
         async def discard_intent(view: StorageView) -> None:
             if progress.has_changed or resumed:

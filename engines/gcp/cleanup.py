@@ -1,7 +1,7 @@
 """Performs scheduled deletions of service accounts, keys and IAM bindings.
 
 Google's IAM is eventually consistent, so a resource that is not found is looked for again until it must have
-propagated. Roles that a stored static account names, or that existed before it, are never revoked.
+propagated. Roles that a stored static account names are never revoked.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from holdfast.core.plugin.side_effects import (
     Threads,
     attempt_all,
 )
-from holdfast.engines.gcp import bindings, prior_grants
+from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import ApiContext, GoogleClient
 from holdfast.engines.gcp.key_creation import describe_lost_keys
 from holdfast.engines.gcp.keys import fingerprint
@@ -129,12 +129,9 @@ class Cleanup:
         """
         with view.listings(checked=True):  # repeats the step if a write of a static account begins meanwhile
             stored, being_written = await _bindings_in_use(view, deletion, api_context.now.timestamp())
-        granted = bindings.subtract(deletion.bindings, await prior_grants.load(view, deletion.email))
-        if deletion.whole:
-            granted = deletion.bindings
-        unused = bindings.subtract(granted, stored)
+        unused = bindings.subtract(deletion.bindings, stored)
         revoked = bindings.subtract(unused, being_written)
-        retained = bindings.subtract(granted, unused)
+        retained = bindings.subtract(deletion.bindings, unused)
         until = Deadline(SIDE_EFFECT_S / 2)
         identity = _identify(api_context, name, deletion)
 

@@ -7,6 +7,7 @@ from holdfast.core.plugin.attention import Kind, Subject
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords, adopt_fields
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import find
+from holdfast.engines.gcp import prior_grants
 from holdfast.engines.gcp.records import CONFIG, KEY_IDS, ROLESETS, STATIC, Account, Config
 
 
@@ -40,5 +41,7 @@ _ROOT_KEY = RotatedRecords(
 )
 
 EXTERNAL_STATE = ExternalState(
-    rotated=(_ROOT_KEY, _accounts(ROLESETS), _accounts(STATIC)), find_server=_find_server, lease_folders=(KEY_IDS,)
+    rotated=(_ROOT_KEY, _accounts(ROLESETS), _accounts(STATIC)),
+    find_server=_find_server,
+    lease_folders=(KEY_IDS, prior_grants.FOLDER),
 )

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import hashlib
 
+from msgspec.structs import replace
+
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.obligations import pending_deletions
-from holdfast.engines.gcp.records import STATIC, Account
+from holdfast.engines.gcp.records import STATIC, Account, PendingDeletion
 
 FOLDER = "prior-grants"
 
@@ -19,6 +21,12 @@ FOLDER = "prior-grants"
 async def load(view: StorageView, email: str) -> str:
     """Return a service account's prior bindings."""
     return (await view.get(_path(email)) or b"").decode()
+
+
+async def exclude(view: StorageView, deletion: PendingDeletion) -> PendingDeletion:
+    """Return a deletion without the prior bindings, unless it deletes the account."""
+    prior = "" if deletion.whole else await load(view, deletion.email)
+    return replace(deletion, bindings=bindings.subtract(deletion.bindings, prior)) if prior else deletion
 
 
 async def find_managed(view: StorageView, email: str) -> str:

@@ -57,9 +57,10 @@ class FakeAws(AwsClient):
         if name:
             self.users[name] &= set(known)
 
-    def remove_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> None:
+    def remove_key(self, root: RootConfig, name: str, key_id: str, until: Deadline) -> bool:
         if name:
             self.users[name].discard(key_id)
+        return True
 
 
 FAKE = FakeAws()

@@ -93,3 +93,13 @@ async def test_replaced_root_key_is_listed_if_other_credentials_are_written(clou
     await node.ask("update", "aws/config/root", cloud.config(user))
     await work_for(node, 1)
     assert await listed_objects(node, "left_in_place") == [f"the access key {replaced}"]
+
+
+async def test_static_roles_key_that_has_not_propagated_is_deleted_later_and_its_user_stays(cloud: AwsCloud) -> None:
+    cloud.add_user("app")
+    role = {"username": "app", "rotation_period": "1h"}
+    node = await mounted_node(AwsEngine(), {"config/root": cloud.config(), "static-roles/app": role})
+    cloud.errors["DeleteAccessKey"] = ["NoSuchEntity"]
+    await node.ask("delete", "aws/static-roles/app")
+    await work_for(node, 1)
+    assert cloud.users["app"].attachments["keys"] == []
