@@ -9,17 +9,20 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 import msgspec
 
+from holdfast.core.plugin.helpers.http_json import Throttled
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, StepEnded, Threads
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import PolicyContended, UnknownAccount
 from holdfast.engines.gcp.key_creation import KeySource
 from holdfast.engines.gcp.records import Account
-from holdfast.proto.errors import HoldfastError, Overloaded, Unavailable
+from holdfast.proto.errors import HoldfastError, Unavailable
+
+T = TypeVar("T")
 
 PolicyLocks = WeakValueDictionary[str, asyncio.Lock]
 
@@ -77,7 +80,7 @@ class Provisioning:
             error = failure.error
             if self.is_new and isinstance(error, UnknownAccount):
                 error = Unavailable(_PROPAGATING)
-            elif not isinstance(error, PolicyContended | Overloaded):
+            elif not isinstance(error, PolicyContended | Throttled):
                 raise (error if self.has_changed else failure) from None
             await self._end_step(error)
 
@@ -85,7 +88,7 @@ class Provisioning:
         self._setbacks += 1
         if self._setbacks >= SETBACKS_MAX:
             raise NothingDone(error)
-        if isinstance(error, Overloaded):
+        if isinstance(error, Throttled):
             await asyncio.sleep(
                 min(self._setbacks * _THROTTLED_S, self._starts_until - asyncio.get_running_loop().time())
             )
@@ -105,9 +108,8 @@ class Provisioning:
             await self._add_key(until)
 
     async def _check(self, resource: str, until: Deadline) -> None:
-        self._check_time()
         try:
-            roles = await self.threads(
+            roles = await self._call(
                 self.source.google.granted_roles, self.source.api_context, self.account.email, resource, until
             )
         except HoldfastError as error:
@@ -130,19 +132,21 @@ class Provisioning:
         del self.ungranted[resource]
 
     async def _add_key(self, until: Deadline) -> None:
-        self._check_time()
         not_after = self.source.api_context.now + _TOKEN_KEY_LIFETIME
-        key = await self.threads(self.source.add, self.account.email, self.account.private_key, not_after, until)
+        key = await self._call(self.source.add, self.account.email, self.account.private_key, not_after, until)
         self.account = msgspec.structs.replace(self.account, private_key=key.private_key, private_key_id=key.id)
 
     async def _change(self, function: Callable[..., None], *arguments: Any) -> None:
-        self._check_time()
-        await self.threads(function, self.source.api_context, *arguments)
+        await self._call(function, self.source.api_context, *arguments)
         self.has_changed = True
 
-    def _check_time(self) -> None:
+    async def _call(self, function: Callable[..., T], *arguments: Any) -> T:
         if asyncio.get_running_loop().time() >= self._starts_until:
             raise StepEnded(Unavailable(_UNFINISHED))
+        try:
+            return await self.threads(function, *arguments)
+        except Throttled as error:
+            raise NothingDone(error) from None
 
 
 async def _for_each(

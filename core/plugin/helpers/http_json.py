@@ -20,7 +20,7 @@ from holdfast.core.outbound import http_calls
 from holdfast.core.outbound.failures import status_error, transport_error
 from holdfast.core.plugin.helpers.provider_errors import describe_error, parse_error
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Rejected
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, Rejected, Unreachable
 
 LOOPBACK = ("127.0.0.1", "::1", "localhost")
 
@@ -91,6 +91,10 @@ class JsonResponse:
 
     status: int
     data: Any = field(repr=False)
+
+
+class Throttled(Unreachable):
+    """The server returned status 429."""
 
 
 class RequestRejected(NothingDone):
@@ -179,7 +183,9 @@ class Server:
         return describe_error(response.status, parse_error(response.body), (credential, password))
 
     def _rejection(self, status: int, reason: str) -> Exception:
-        if status == 429 or status >= 500 or status < 400:
+        if status == 429:
+            return Throttled(f"{self.name} returned {reason}: retry later")
+        if status >= 500 or status < 400:
             return status_error(status, f"{self.name} returned {reason}: retry later")
         if status in (401, 403):
             problem = f"denied this mount access ({reason}): check the account in the mount's configuration"

@@ -239,12 +239,12 @@ async def test_forbidden_resource_blocks_the_removal_only_if_its_account_remains
     await set_level(node, FeatureLevel.V0_6)
     await node.ask("delete", "team/gcp/static-account/app")
     with monkeypatch.context() as patch:
-        patch.setattr(cloud, "_policy", lambda *_: (403, {}))
+        patch.setitem(cloud.failing, "cloudresourcemanager.projects.getIamPolicy", 403)
         with pytest.raises(FailedPrecondition, match=f"nothing was removed.*{APP}"):
             await node.ask("delete", MOUNT)
     await node.jobs.run_periodic(20)
     await node.ask("delete", "team/gcp/roleset/ci")
-    monkeypatch.setattr(cloud, "_policy", lambda *_: (403, {}))
+    monkeypatch.setitem(cloud.failing, "cloudresourcemanager.projects.getIamPolicy", 403)
     (warning,) = (await node.respond("delete", MOUNT)).warnings
     assert "vaultci-" in warning
     assert cloud.accounts.keys() == {ENGINE, APP}
