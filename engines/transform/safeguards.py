@@ -87,7 +87,9 @@ async def guard_encodings(
 
 async def _check_encoding(ctx: HandlerContext, view: StorageView, name: str, encoding: Encoding) -> None:
     earlier = await history.load_earlier(view, name, encoding)
-    if earlier and await ctx.compute(has_ambiguous_example, encoding, earlier):
+    if not earlier:
+        return
+    if await ctx.compute(has_ambiguous_example, encoding, earlier):
         changed = "pattern" if earlier[-1].alphabet == encoding.alphabet else "alphabet"
         raise FailedPrecondition(
             f"with this {changed}, existing values of the transformation {name} would decode to other values: create"
