@@ -20,6 +20,9 @@ from holdfast.storage.feature_level import FeatureLevel
 pytestmark = pytest.mark.slow
 
 GATED: dict[str, str] = {
+    "auth.azure.engine:Role.vault_matching": "the parameter needs level 6",
+    "auth.gcp.engine:Role.vault_matching": "the parameter needs level 6",
+    "engines.aws.records:Role.vault_session_names": "the parameter needs level 6",
     "core.leases.obligations:KeptObligation": "it contains an `Obligation`",
     "core.plugin.obligations:Obligation": "`ObligationStore.save` writes the release's records below level 6",
     "core.tokens.batch:_PayloadWithIdentity": "`resolve_unstored_identity` returns None below level 6",

@@ -29,8 +29,7 @@ def cloud() -> Iterator[GoogleCloud]:
         yield cloud
 
 
-@pytest.fixture
-async def node(cloud: GoogleCloud) -> CoreNode:
+async def started(cloud: GoogleCloud) -> CoreNode:
     node = await mounted_node(GcpEngine(), {"config": cloud.config(), "static-account/app": STATIC})
     cloud.clock = lambda: node.time
     return node
@@ -48,7 +47,8 @@ async def run_removals(node: CoreNode) -> None:
         await node.jobs.run_periodic()
 
 
-async def test_roles_are_granted_and_revoked_in_each_style_of_api(node: CoreNode, cloud: GoogleCloud) -> None:
+async def test_roles_are_granted_and_revoked_in_each_style_of_api(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
     resources = (
         "//run.googleapis.com/projects/shop/locations/eu/services/s",
         "//artifactregistry.googleapis.com/projects/shop/locations/eu/repositories/r",
@@ -63,7 +63,8 @@ async def test_roles_are_granted_and_revoked_in_each_style_of_api(node: CoreNode
     assert cloud.grants() == set()
 
 
-async def test_dataset_keeps_its_other_entries(node: CoreNode, cloud: GoogleCloud) -> None:
+async def test_dataset_keeps_its_other_entries(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
     others = [
         {"role": "OWNER", "specialGroup": "projectOwners"},
         {"role": "READER", "userByEmail": "ada@example.com"},
@@ -79,7 +80,8 @@ async def test_dataset_keeps_its_other_entries(node: CoreNode, cloud: GoogleClou
     assert cloud.policies[DATASET]["access"] == others
 
 
-async def test_further_resources_and_created_keys_need_the_feature_level(node: CoreNode, cloud: GoogleCloud) -> None:
+async def test_further_resources_and_created_keys_need_the_feature_level(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
     await set_level(node, FeatureLevel.V0_6)
     cloud.allows_upload = False
     with pytest.raises(FailedPrecondition, match="feature level"):
@@ -88,7 +90,8 @@ async def test_further_resources_and_created_keys_need_the_feature_level(node: C
         await node.ask("read", "gcp/static-account/app/key")
 
 
-async def test_google_creates_every_kind_of_key_where_uploads_are_forbidden(node: CoreNode, cloud: GoogleCloud) -> None:
+async def test_google_creates_every_kind_of_key_where_uploads_are_forbidden(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
     cloud.allows_upload = False
     secret = await node.ask("update", "gcp/static-account/app/key", {"ttl": 60})
     key = json.loads(b64decode(secret["private_key_data"]))
@@ -101,7 +104,8 @@ async def test_google_creates_every_kind_of_key_where_uploads_are_forbidden(node
     assert cloud.who((await node.ask("read", "gcp/roleset/ci/token"))["token"])
 
 
-async def test_created_key_is_reported_if_its_response_was_lost(node: CoreNode, cloud: GoogleCloud) -> None:
+async def test_created_key_is_reported_if_its_response_was_lost(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
     cloud.allows_upload = False
     await node.ask("read", "gcp/static-account/app/key")
     cloud.lost_responses["iam.projects.serviceAccounts.keys.create"] = 1
@@ -114,7 +118,8 @@ async def test_created_key_is_reported_if_its_response_was_lost(node: CoreNode, 
     assert leased not in report
 
 
-async def test_rejected_root_key_has_googles_reason(node: CoreNode, cloud: GoogleCloud) -> None:
+async def test_rejected_root_key_has_googles_reason(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
     cloud.accounts[ENGINE].clear()
     with pytest.raises(FailedPrecondition, match="invalid_grant: Invalid JWT Signature"):
         await node.ask("read", "gcp/static-account/app/key")

@@ -345,6 +345,10 @@ class TestAuthMethods:
     def test_a_service_account_key_is_imported(self, cluster: Api) -> None:
         assert cluster.read("auth/old-gcp/config")["client_email"] == "vault@shop.iam.gserviceaccount.com"
 
+    def test_cloud_roles_match_as_in_vault(self, cluster: Api) -> None:
+        for path in ("azure/role/web", "gcp/role/iam"):
+            assert cluster.read(f"auth/old-{path}")["vault_matching"]
+
     def test_a_locked_user_stays_locked(self, cluster: Api) -> None:
         assert "locked" in _log_in(cluster, "userpass/login/locked", {"password": PASSWORD}).json()["errors"][0]
 

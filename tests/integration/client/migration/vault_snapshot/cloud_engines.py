@@ -172,6 +172,9 @@ class TestActivatedCloudEngines:
         cluster.call("DELETE", f"{AWS}/static-roles/reports")
         assert not held["iam"].list_access_keys(UserName="reports")["AccessKeyMetadata"]
 
+    def test_assumed_role_has_vaults_session_names(self, cluster: Api) -> None:
+        assert cluster.read(f"{AWS}/roles/assumed")["vault_session_names"]
+
     def test_gcp_accounts_issue_tokens_and_a_key_is_renewed_and_deleted(self, cluster: Api, held: Any) -> None:
         cloud, email = held["google"], held["email"]
         cluster.write(f"{GCP}/config", endpoint=cloud.config()["endpoint"])
