@@ -71,13 +71,20 @@ def _get_dataset(state: State, call: Call) -> Any:
 
 
 def _patch_dataset(state: State, call: Call) -> Any:
-    """A patch replaces the whole list. Source: discovery, Dataset.access."""
+    """A patch replaces the whole list, and three roles get their older names. Source: discovery, Dataset.access."""
     dataset = _get_dataset(state, call)
     access = call.body.get("access") or []
     _check_etag(state, dataset, call.body.get("etag"), 412)
     added = {entry.get("userByEmail", "") for entry in access if entry not in dataset["access"]}
     _check_accounts(state, {email for email in added if email.endswith(".gserviceaccount.com")})
-    dataset["access"] = access
+    names = {
+        "roles/bigquery.dataViewer": "READER",
+        "roles/bigquery.dataEditor": "WRITER",
+        "roles/bigquery.dataOwner": "OWNER",
+    }
+    dataset["access"] = [
+        entry | {"role": names[entry["role"]]} if entry.get("role") in names else entry for entry in access
+    ]
     _advance_etag(dataset)
     return dataset
 
