@@ -332,8 +332,9 @@ RESPONSES: Sequence[Change] = (
     Change(
         "`sys/metrics` in JSON",
         "Counters and samples are totals since the node started.",
-        "They cover the last completed interval of ten seconds.",
+        "They cover the last completed interval of ten seconds, and gauges are rounded to integers.",
     ),
+    Change("`listing_visibility`", "A mount without this setting reports an empty string.", "The field is omitted."),
     Change("`sys/step-down`", "It is rejected in a cluster of one node.", "It succeeds, and the node still leads."),
     Change(
         "`local_secret_ids`",

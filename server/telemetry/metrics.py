@@ -285,7 +285,7 @@ class Metrics:
         return self._registry.collect()
 
     def add_vault_aliases(self, *, cluster: str, node_id: str) -> None:
-        """Repeat metrics under Vault's names in the Prometheus format."""
+        """Repeat metrics under Vault's names."""
         self._aliases_of = partial(vault_aliases, cluster=cluster, node_id=node_id)
 
     def proposal_done(self, outcome: str, seconds: float) -> None:
@@ -316,8 +316,12 @@ class Metrics:
 
     def exposition(self) -> bytes:
         """Return all metrics in the Prometheus text format."""
+        return generate_latest(_Collected(self.families_with_aliases()))
+
+    def families_with_aliases(self) -> list[Metric]:
+        """Return all metric families, and their copies under Vault's names."""
         families = list(self._registry.collect())
-        return generate_latest(_Collected([*families, *self._aliases_of(families)]))
+        return [*families, *self._aliases_of(families)]
 
 
 class _Collected(Collector):

@@ -11,6 +11,7 @@ from prometheus_client.core import Metric
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.server.telemetry.metrics import Metrics
+from holdfast.server.telemetry.vault_aliases import COUNTER_ALIASES, JSON_NAMES
 
 INTERVAL_S = 10
 """The length of Vault's intervals, which begin at multiples of it."""
@@ -41,14 +42,14 @@ class Summaries:
         """Complete the current interval if it has ended, and return the time until the next one begins."""
         if (start_s := self._interval_start_s()) != self._began_s:
             await self._metrics.refresh()
-            totals = _totals(self._metrics.families())
+            totals = _totals(self._metrics.families_with_aliases())
             self._completed = self._began_s, _increase(self._at_begin, totals)
             self._began_s, self._at_begin = start_s, totals
         return max(0.0, start_s + INTERVAL_S - self._runtime.wall_clock())
 
     def since_start(self) -> dict[str, Any]:
         """Return the current gauges, and the totals since the node started."""
-        families = list(self._metrics.families())
+        families = self._metrics.families_with_aliases()
         summary = _with_gauges(self._runtime.wall_clock(), families)
         for series, (count, total) in _totals(families).items():
             summary[series.section].append(_entry(series, count, total))
@@ -56,9 +57,11 @@ class Summaries:
 
     def last_interval(self) -> dict[str, Any]:
         """Return the current gauges, and the counts of the last completed interval, or of the first one so far."""
-        families = list(self._metrics.families())
+        families = self._metrics.families_with_aliases()
         start_s, counted = self._completed or (self._began_s, _increase({}, _totals(families)))
         summary = _with_gauges(start_s, families)
+        for gauge in summary["Gauges"]:  # collectors for Vault decode the value as an integer
+            gauge["Value"] = _json_number(round(gauge["Value"], 0))
         for series, (count, total) in counted.items():
             # Vault's clients decode Count as an integer, and some counters measure seconds.
             entry = _entry(series, math.ceil(count), total)
@@ -76,6 +79,8 @@ def _totals(families: Iterable[Metric]) -> _Totals:
             labels = tuple(sorted(sample.labels.items()))
             if family.type == "counter" and sample.name.endswith("_total"):
                 totals[_Series("Counters", family.name, labels)] = sample.value, sample.value
+            elif family.name in COUNTER_ALIASES:
+                totals[_Series("Counters", JSON_NAMES[family.name], labels)] = sample.value, sample.value
             elif family.type == "histogram" and sample.name.endswith(("_count", "_sum")):
                 series = _Series("Samples", family.name, labels)
                 count, total = totals.get(series, (0, 0))
@@ -97,7 +102,7 @@ def _increase(before: _Totals, after: _Totals) -> _Totals:
 
 def _with_gauges(at_s: float, families: Iterable[Metric]) -> dict[str, Any]:
     gauges = [
-        {"Name": sample.name, "Value": sample.value, "Labels": sample.labels}
+        {"Name": JSON_NAMES.get(sample.name, sample.name), "Value": _json_number(sample.value), "Labels": sample.labels}
         for family in families
         if family.type == "gauge"
         for sample in family.samples
@@ -108,4 +113,9 @@ def _with_gauges(at_s: float, families: Iterable[Metric]) -> dict[str, Any]:
 
 def _entry(series: _Series, count: float, total: float) -> dict[str, Any]:
     mean = {"Mean": total / count if count else 0.0} if series.section == "Samples" else {}
-    return {"Name": series.name, "Count": count, "Sum": total, **mean, "Labels": dict(series.labels)}
+    return {"Name": series.name, "Count": _json_number(count), "Sum": total, **mean, "Labels": dict(series.labels)}
+
+
+def _json_number(value: float) -> float:
+    """Return a whole number as an integer, because Go does not decode `1.0` into one."""
+    return int(value) if float(value).is_integer() else value

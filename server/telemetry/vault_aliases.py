@@ -28,10 +28,34 @@ _SAME_VALUE = {
 }
 """Each alias, its source gauge, and the labels that Vault adds."""
 
-_VIOLATIONS = {
+COUNTER_ALIASES = {
     "vault_quota_lease_count_violation": "holdfast_lease_quota_refusals_total",
     "vault_quota_rate_limit_violation": "holdfast_rate_limit_refusals_total",
 }
+
+JSON_NAMES = {
+    name.replace(".", "_"): name
+    for name in (
+        "vault.autopilot.failure_tolerance",
+        "vault.autopilot.healthy",
+        "vault.autopilot.node.healthy",
+        "vault.core.active",
+        "vault.core.in_flight_requests",
+        "vault.core.unsealed",
+        "vault.expire.num_irrevocable_leases",
+        "vault.expire.num_leases",
+        "vault.identity.entity.count",
+        "vault.quota.lease_count.violation",
+        "vault.quota.rate_limit.violation",
+        "vault.raft.peers",
+        "vault.raft_storage.stats.applied_index",
+        "vault.raft_storage.stats.commit_index",
+        "vault.raft_storage.stats.term",
+        "vault.secret.kv.count",
+        "vault.token.count",
+    )
+}
+"""Each alias, and its name in Vault's JSON format."""
 
 
 def vault_aliases(families: Iterable[Metric], *, cluster: str, node_id: str) -> list[Metric]:
@@ -43,6 +67,7 @@ def vault_aliases(families: Iterable[Metric], *, cluster: str, node_id: str) -> 
     aliases: dict[str, Metric] = {}
 
     def add(name: str, source: str, labels: Mapping[str, str], value: float, kind: str = "gauge") -> None:
+        assert name in JSON_NAMES
         family = aliases.setdefault(name, Metric(name, f"Vault's name for {source}.", kind))
         family.add_sample(name, dict(labels), value)
 
@@ -56,7 +81,7 @@ def vault_aliases(families: Iterable[Metric], *, cluster: str, node_id: str) -> 
         add("vault_core_active", "being the unsealed leader", of_cluster, float(leads and not sealed.value))
     for leases, tokens in zip(samples["holdfast_leases"], samples["holdfast_tokens"], strict=True):
         add("vault_expire_num_leases", "holdfast_leases plus holdfast_tokens", {}, leases.value + tokens.value)
-    for name, source in _VIOLATIONS.items():
+    for name, source in COUNTER_ALIASES.items():
         by_quota: defaultdict[str, float] = defaultdict(float)
         for sample in samples[source]:
             by_quota[sample.labels["quota"]] += sample.value

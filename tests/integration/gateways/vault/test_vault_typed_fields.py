@@ -1,0 +1,41 @@
+"""Fields that clients with static types decode as integers or enumerations."""
+
+from collections.abc import Iterator
+from contextlib import closing
+from typing import Any
+
+import pytest
+from support.running import Running, own_cluster
+from support.vault_snapshots import Api
+
+running = own_cluster(1)
+
+
+@pytest.fixture
+def api(running: Running, vault_mode: bool) -> Iterator[Api]:
+    running.set_vault_mode(enabled=vault_mode)
+    with closing(Api.of_cluster(running)) as api:
+        yield api
+
+
+@pytest.mark.both_modes
+def test_json_metrics_have_integers_and_vault_names(api: Api, vault_mode: bool) -> None:
+    summary = api.call("GET", "sys/metrics")
+    gauges = {gauge["Name"]: gauge["Value"] for gauge in summary["Gauges"]}
+    assert gauges["vault.core.unsealed"] == 1
+    assert gauges["vault.raft_storage.stats.applied_index"] == gauges["holdfast_applied_index"]
+    numbers = [gauge["Value"] for gauge in summary["Gauges"]]
+    numbers += [entry["Count"] for entry in summary["Counters"] + summary["Samples"]]
+    floats = [number for number in numbers if isinstance(number, float)]
+    assert not any(number.is_integer() for number in floats)
+    assert bool(floats) is not vault_mode
+
+
+@pytest.mark.mode_difference("`listing_visibility`")
+def test_unset_listing_visibility(api: Api, vault_mode: bool) -> None:
+    mounts: list[dict[str, Any]] = [*api.read("sys/mounts").values(), *api.read("sys/auth").values()]
+    mounts += map(api.read, ("sys/mounts/secret", "sys/auth/token", "sys/internal/ui/mounts/secret"))
+    mounts += api.read("sys/internal/ui/mounts")["secret"].values()
+    settings = [mount["config"] for mount in mounts]
+    settings += map(api.read, ("sys/mounts/secret/tune", "sys/auth/token/tune"))
+    assert {one.get("listing_visibility") for one in settings} == {None if vault_mode else ""}
