@@ -111,12 +111,14 @@ async def create_token(
     rules = rules or (VaultGrantRules if ctx.vault_mode else GrantRules)
     grant = rules(ctx, parent.entry, role).derive(orphan=orphan)
     entry = _entry(ctx, parent, role, grant)
-    if not entry.orphan and await store.depth(view, entry) >= store.DEPTH_MAX:
+    ancestors = await store.load_ancestors(view, entry)
+    if len(ancestors) >= store.DEPTH_MAX:
         raise FailedPrecondition(
             f"the token would exceed the limit of {store.DEPTH_MAX} ancestors: create an orphan, or use a"
             " token higher in the hierarchy"
         )
     warnings = grant.warnings + await _missing_policy_warnings(ctx, tree, entry.policies)
+    warnings += _early_end_warnings(ctx, entry, ancestors)
     if ctx.data["entity_alias"]:
         entry = msgspec.structs.replace(entry, entity_id=await _entity_of_alias(ctx, tree, role))
     identity_policies = (await token_scope.entity_of(ctx.scope, tree, entry))[1]
@@ -159,6 +161,21 @@ async def _missing_policy_warnings(ctx: HandlerContext, tree: StorageView, polic
     built_in = (DEFAULT_POLICY, ROOT_POLICY)
     unknown = [name for name in policies if name not in built_in and await view.get(name) is None]
     return tuple(f"policy {name!r} does not exist yet: it grants nothing until it is created" for name in unknown)
+
+
+def _early_end_warnings(ctx: HandlerContext, entry: TokenEntry, ancestors: Sequence[TokenEntry]) -> tuple[str, ...]:
+    """Return a warning if an ancestor's expiry cuts short an access key, or a token whose lifetime was chosen."""
+    is_access_key = entry.path.startswith(store.ACCESS_KEY_PATH)
+    if not (is_access_key or entry.period_s or ctx.data["ttl"] or ctx.data["lease"]):
+        return ()
+    remaining_s = min((one.remaining_s(ctx.now) for one in ancestors if one.expires is not None), default=None)
+    if remaining_s is None or (not entry.period_s and entry.ttl_s <= remaining_s):
+        return ()
+    warning = (
+        f"this {'access key' if is_access_key else 'token'} stops working when the token that created it ends, which is"
+        f" in {remaining_s} s without a renewal: for an application, use a token role with orphan=true"
+    )
+    return (warning,)
 
 
 async def _check_id(ctx: HandlerContext, view: StorageView, parent: AuthenticatedToken, chosen: str) -> None:

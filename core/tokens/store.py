@@ -257,15 +257,16 @@ async def by_token(
     return await by_hash(view, await hash_of(view, token), now=now, mounted=mounted)
 
 
-async def depth(view: StorageView, entry: TokenEntry) -> int:
-    """Return the number of a token's ancestors."""
-    count = 0
-    while not entry.orphan and count < DEPTH_MAX:
+async def load_ancestors(view: StorageView, entry: TokenEntry) -> list[TokenEntry]:
+    """Return a token's ancestors, beginning with its parent."""
+    ancestors: list[TokenEntry] = []
+    while not entry.orphan and len(ancestors) < DEPTH_MAX:
         record = await view.get(f"id/{entry.parent}")
         if record is None:
             break
-        entry, count = decode(record), count + 1
-    return count
+        entry = decode(record)
+        ancestors.append(entry)
+    return ancestors
 
 
 class Cleanup(enum.StrEnum):
