@@ -42,6 +42,7 @@ ACTIONS = {
         "sys/rekey/": "replace the unseal keys",
         "sys/rotate/config": "configure data key rotation",
         "sys/storage/raft/snapshot": "inspect a snapshot",
+        "sys/plugins/catalog": "list plugins",
         "sys/loggers": "monitor a node",
         "sys/monitor": "stream the log",
         "sys/config/ui/": "customize the web UI",

@@ -48,7 +48,8 @@ def main(names: list[str]) -> int:
         sys.exit("no program has such a name: see tests/programs/catalog.yaml")
     tests = dict.fromkeys(str(TESTS / test) for program in selected for test in program.tests)
     recorder = Recorder()
-    status = pytest.main(["-q", "--no-skips", "--tb=short", *tests], plugins=[recorder])
+    imported_plugin = "-Wignore::pytest.PytestAssertRewriteWarning"  # support.prerequisites is already loaded
+    status = pytest.main(["-q", "--no-skips", "--tb=short", imported_plugin, *tests], plugins=[recorder])
     if status in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED):
         results = load_results() | {program.name: recorder.result_of(program) for program in selected}
         save_results({program.name: results[program.name] for program in programs if program.name in results})

@@ -34,9 +34,10 @@ public class Reads {
     if (!method.getName().matches(READS) || !(types.isEmpty() || types.equals(List.of(String.class)))) {
       return;
     }
+    var name = method.getName().contains("Static") ? "static" : "app";
     var outcome = "ok";
     try {
-      var stage = (CompletionStage<?>) (types.isEmpty() ? method.invoke(api) : method.invoke(api, "app"));
+      var stage = (CompletionStage<?>) (types.isEmpty() ? method.invoke(api) : method.invoke(api, name));
       stage.toCompletableFuture().get();
     } catch (ExecutionException error) {
       outcome = (error.getCause() + " " + error.getCause().getCause()).replaceAll("\\s+", " ");

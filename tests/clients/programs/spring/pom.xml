@@ -1,5 +1,11 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
+  <parent>
+    <groupId>org.springframework.boot</groupId>
+    <artifactId>spring-boot-dependencies</artifactId>
+    <version>3.5.0</version>
+    <relativePath/>
+  </parent>
   <groupId>holdfast.tests</groupId>
   <artifactId>spring</artifactId>
   <version>1</version>

@@ -21,3 +21,7 @@
   fields: []
   difference: A write with an unknown parameter returns 200 with a warning instead of 204.
   reason: "Security: the parameter may be a misspelled restriction, and nothing is stored from which `diagnose` could report it."
+- requests: [LIST sys/plugins/catalog/database]
+  fields: []
+  difference: The catalog lists only the registered binary database plugins, and returns 404 if there is none. The built-in ones work under Vault's names.
+  reason: "Compatibility: the built-in drivers are part of the database engine, and the list has never included them."
