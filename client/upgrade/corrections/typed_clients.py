@@ -14,7 +14,7 @@ CORRECTIONS = (
         check="your clients and scripts",
         differences=(
             Difference(
-                request=".*", field=r"(.*\.)?listing_visibility", before="(''|\"\")?", after="<absent>", vault_mode=True
+                request=".*", field=r"(.*\.)?listing_visibility", before="(, )*", after="<absent>", vault_mode=True
             ),
         ),
     ),
