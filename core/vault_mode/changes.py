@@ -387,6 +387,11 @@ AGENT: Sequence[Change] = (
         "`wait` has no effect, and a failed command is only logged.",
         "`wait` delays changes, and with `exit_on_retry_failure` a failed command stops the agent.",
     ),
+    Change(
+        "agent's deleted secrets",
+        "A template or `holdfast run` gets no further change once one of its secrets is deleted.",
+        "The deleted secret's last value is used for 24 hours, so the other secrets stay current.",
+    ),
 )
 """How `holdfast agent` reads its configuration."""
 
