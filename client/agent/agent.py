@@ -639,7 +639,7 @@ class Agent:
         if variables is None:
             self._variables = None  # their return causes another reload
         try:
-            action = child.have(child.variables if variables is None else variables)
+            action = child.update(child.variables if variables is None else variables)
         except LocalError as error:
             self._child_retry.fail(error, self._clock())
             self._failed(error, self._child_retry.failures)

@@ -47,6 +47,14 @@ class Child:
         self.ignored: list[signal.Signals] = []
 
     def have(self, variables: Mapping[str, str]) -> str:
+        """Like `update`, but wait until a restart is complete."""
+        action = self.update(variables)
+        if self._stopping is None:
+            return action
+        self._stopping.result()
+        return self.update(variables)
+
+    def update(self, variables: Mapping[str, str]) -> str:
         """Start the program with these environment variables or, if they have changed, restart or signal it as
         configured. A restart stops the program in the background: call this again after `ended`.
 
@@ -91,7 +99,7 @@ class Child:
 
     @property
     def is_restarting(self) -> bool:
-        """Whether the program has been asked to stop, and `have` has yet to start it again."""
+        """Whether the program has been asked to stop, and `update` has yet to start it again."""
         return self._stopping is not None
 
     @property

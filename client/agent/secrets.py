@@ -16,7 +16,7 @@ from holdfast.client.agent import background
 from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate
 from holdfast.client.agent.change_signal import SIGNAL_CHECK_S
 from holdfast.client.agent.schedule import STALE_S, TOLERATED_ERRORS, Backoff, Graph, Request, Settling, State, Value
-from holdfast.client.agent.sources import Key, Place, Secret, Sources
+from holdfast.client.agent.sources import Key, Place, Secret, Sources, log
 from holdfast.client.agent.watches import RETRY_S, Watches
 from holdfast.common import json_codec
 from holdfast.common.gotemplate.lexer import TemplateError
@@ -26,7 +26,7 @@ from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Una
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
 
-__all__ = ["RETRY_S", "Failure", "Key", "Pending", "Secrets", "Watches"]
+__all__ = ["RETRY_S", "Failure", "Key", "Pending", "Secrets", "Watches", "log"]
 
 FIRST_READS_S = 0.25
 """How long a cycle waits in total for new secrets. Otherwise a template would be rendered once for each of them."""

@@ -19,6 +19,7 @@ from holdfast.client.agent.schedule import Backoff, Settling
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.paths import SecretLocation, locate
+from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
 from holdfast.client.parent_watch import WatcherGone, kill_on_exit
 from holdfast.client.renewal import RENEW_AT, keep_token
@@ -129,7 +130,7 @@ def run(
             interval_s=INTERVAL_S,
             renew_at=RENEW_AT,
             backoff=BACKOFF,
-            keeps_deleted=partial(_in_vault_mode, app),
+            keeps_deleted=partial(_in_vault_mode, app.config(), verify=not app.skips_verification()),
         )
         read = partial(_read, secrets, places, bindings)
         variables = read()
@@ -142,10 +143,10 @@ def run(
         return _Supervisor(app, secrets, read, news, command, on_change).run_until_exit(variables)
 
 
-def _in_vault_mode(app: App) -> bool:
+def _in_vault_mode(config: ClientConfig, *, verify: bool) -> bool:
     from holdfast.client.agent.vault_mode import ask_vault_mode
 
-    return ask_vault_mode(app.config(), verify=not app.skips_verification(default=False)) is True
+    return ask_vault_mode(config, verify=verify) is True
 
 
 def _references(environment: Mapping[str, str]) -> Iterable[EnvBinding]:

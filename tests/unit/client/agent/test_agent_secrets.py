@@ -135,9 +135,9 @@ def test_failing_template_withholds_no_change_from_a_running_program(tmp_path: P
     cluster = Cluster(**{"db/down": Unavailable("down"), "db/up": lease(90)})
     agent = cluster.agent(*(passwords(tmp_path / name, name) for name in ("down", "up")))
     agent._child = child = mock.Mock(exit_code=None, has_started=has_started)
-    child.have.return_value = ""
+    child.update.return_value = ""
     settle(agent)
-    assert child.have.called == child.files_changed.called == has_started
+    assert child.update.called == child.files_changed.called == has_started
 
 
 def test_rendering_again_neither_appends_again_nor_runs_the_command(tmp_path: Path) -> None:
