@@ -137,13 +137,17 @@ class App:
                 raise LocalError(f"{obstacle}. Nothing was done.")
 
     def _create_client(self, make: Callable[[ClientConfig], Client], overrides: Mapping[str, Any]) -> Client:
+        return make(self.connection_config(**overrides))
+
+    def connection_config(self, **overrides: Any) -> ClientConfig:
+        """Return `config`, which with -tls-skip-verify trusts the certificate that the node presents."""
         config = self.config(**overrides)
         if not self.skips_verification() or not any(map(config.uses_tls, config.targets)):
-            return make(config)
+            return config
         from holdfast.client.cli.tls_skip_verify import WARNING, trust_presented_certificate
 
         self.warn(WARNING)
-        return make(trust_presented_certificate(config))
+        return trust_presented_certificate(config)
 
     def skips_verification(self, *, default: bool = False) -> bool:
         """Return whether the flag, the environment or `default` disables TLS verification."""
@@ -454,8 +458,6 @@ class Group(_Common, click.Group):
             suggestions = [f"{root.info_name} {line}" for line in root.command.find_command_lines(name)]
             suggestions += [f"{ctx.command_path} {near}" for near in get_close_matches(name, self.list_commands(ctx))]
             hint = f" Did you mean `{'` or `'.join(suggestions[:3])}`?" if suggestions else ""
-            if ctx is root and name == "events":
-                hint = " Use `vault events subscribe`, which works with Holdfast, or any WebSocket client."
             ctx.fail(f"No such command '{name}'.{hint}")
         return super().resolve_command(ctx, args)
 

@@ -30,6 +30,7 @@ COMMANDS = {
     "azure-vault": f"{_HERE}.azure_vault.commands:azure_vault",
     "completion": f"{_HERE}.completion.commands:completion",
     "delete": f"{_HERE}.logical:delete",
+    "events": f"{_HERE}.events:events",
     "kv": f"{_HERE}.kv.commands:kv",
     "lease": f"{_HERE}.lease:lease",
     "list": f"{_HERE}.logical:list_",

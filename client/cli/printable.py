@@ -11,6 +11,7 @@ _LOCAL = (
     "agent",
     "agent generate-config",
     "azure-vault apply",
+    "events subscribe",
     "migrate aws",
     "migrate azure",
     "migrate preflight",

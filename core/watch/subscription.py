@@ -89,7 +89,7 @@ def parse_selection(ctx: HandlerContext) -> Selection:
 
 async def _reject_plain_read(_ctx: HandlerContext, _view: StorageView) -> Response:
     raise FailedPrecondition(
-        "this path needs a WebSocket upgrade over HTTP/1.1: use `vault events subscribe` or another WebSocket client,"
+        "this path needs a WebSocket upgrade over HTTP/1.1: use `holdfast events subscribe` or a WebSocket client,"
         " and let each proxy pass the Upgrade and Connection headers on"
     )
 

@@ -6,6 +6,8 @@ import json
 import os
 import random
 import ssl
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -122,6 +124,43 @@ def test_vault_command_prints_the_selected_events_as_lines(running: Running, tmp
         eventually(lambda: "invalid token" in output.read_text(), "it says why the stream ended")
     events = [json.loads(line)["data"]["event"] for line in output.read_text().splitlines()[:2]]
     assert [event["metadata"]["path"] for event in events] == ["plain/app/a", "plain/app/b"]
+
+
+def test_holdfast_command_prints_events_until_its_token_ends(running: Running, tmp_path: Path) -> None:
+    node = running.cluster.nodes[2]
+    token = create_token(running, SUBSCRIBE, grant("team/secret/*"))
+    [closed_port] = free_ports(1)
+    environment = {
+        "HOME": str(tmp_path),
+        "HOLDFAST_ADDR": f"127.0.0.1:{closed_port},{node.api_address}",
+        "HOLDFAST_CACERT": str(running.cluster.ca_file.resolve()),
+        "HOLDFAST_TOKEN": token,
+    }
+    flags = "-namespaces=other", "-namespaces=team", "-filter=data_path != secret/data/filtered"
+    command = [Path(sys.executable).with_name("holdfast"), "events", "subscribe", *flags, "kv-v2/data-*"]
+    output = tmp_path / "output"
+    with (
+        output.open("w") as file,
+        subprocess.Popen(command, env=environment, stdout=file, stderr=subprocess.PIPE, text=True) as process,
+    ):
+        try:
+
+            def has_printed() -> bool:
+                for name in ("filtered", "printed"):
+                    write(running, f"team/secret/data/{name}", data={})
+                return output.read_text().count("\n") > 2
+
+            eventually(has_printed, "it prints events", every_s=0.3)
+            write(running, "auth/token/revoke", token=token)
+            assert "invalid token" in process.communicate(timeout=WAIT_S)[1]
+        finally:
+            process.kill()
+    assert process.returncode == 2
+    events = [json.loads(line)["data"]["event"] for line in output.read_text().splitlines()]
+    assert {event["metadata"]["path"] for event in events} == {"secret/data/printed"}
+    rejected = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=WAIT_S, check=False)
+    assert rejected.returncode == 2
+    assert "invalid token" in rejected.stderr
 
 
 @pytest.mark.parametrize("number", [0, 1], ids=["worker", "main"])

@@ -338,12 +338,6 @@ def test_misplaced_or_mistyped_command_gets_suggestion(command: Holdfast, line: 
     assert f"Did you mean {meant}" in told.err
 
 
-def test_events_command_refers_to_vaults(command: Holdfast) -> None:
-    result = command("events", "subscribe", "kv*")
-    assert result.code == 1
-    assert "Use `vault events subscribe`" in result.err
-
-
 def test_non_policy_rejection_has_no_policy_hint() -> None:
     assert next_step(errors.PermissionDenied("permission denied: this code was taken already")) == ""
     assert (
