@@ -98,7 +98,7 @@ async def decide_effect(
         elif effect.operation is operation:
             decision = await decide(msgspec.structs.replace(access, is_approved=True))
     elif not (is_strict or effect.check is Check.GRANTED or _applies(effect, decision, own)):
-        return None
+        return _find_overridden_filter(effect, decision, own)
     elif effect.operation is operation and _has_same_conditions(decision, own):
         decision = await decide(msgspec.structs.replace(access, is_approved=True))
     if rule is not None and (detail := implied_denial(implied, rule.allowed, rule.denied, access.fields)):
@@ -128,6 +128,20 @@ def _applies(effect: EffectRequest, decision: Decision, own: Decision) -> bool:
     if decision.reason is Reason.MISSING:
         return is_exception and effect.operation is not Operation.LIST and not _is_self_service(decision.deciding)
     return is_exception or effect.check is Check.UNRESTRICTED
+
+
+def _find_overridden_filter(effect: EffectRequest, decision: Decision, own: Decision) -> Decision | None:
+    """Return a decision that only filters a list, if the deciding rule has its filter from a rule that applies.
+
+    In Vault mode, `a/*` decides the list of `a/b/`, with the filter of `a/b/*`.
+    """
+    if decision.deciding is None or not (filters := decision.deciding.list_filters):
+        return None
+    for rule in decision.considered[1:]:
+        filtering = Decision(Reason.ALLOWED, deciding=rule, considered=decision.considered)
+        if any(source.rule.list_filter in filters for source in rule.sources) and _applies(effect, filtering, own):
+            return filtering
+    return None
 
 
 def restricts_other_spelling(lowercase: Decision, own: Decision) -> bool:

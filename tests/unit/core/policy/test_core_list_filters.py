@@ -209,6 +209,16 @@ async def test_response_of_another_shape_is_withheld(data: dict[str, Any]) -> No
         await filter_response(Response(data=data), shows)
 
 
+@pytest.mark.both_modes
+@pytest.mark.usefixtures("vault_mode")
+async def test_filter_beside_a_broader_rule_covers_equivalent_routes() -> None:
+    node = await KvNode().bootstrap()
+    rules = rule("sys/*", '"list"'), list_rule("sys/policies/acl/*"), rule("sys/policies/acl/default", READ)
+    token = await node.create_token(*rules, rule("sys/policy", '"read", "list"'))
+    for operation, path in (("list", "sys/policies/acl"), ("list", "sys/policy"), ("read", "sys/policy")):
+        assert (await node.ask(operation, path, token=token))["keys"] == ["default"]
+
+
 async def test_wildcard_grants_no_report_that_would_reveal_a_filtered_list() -> None:
     node = await KvNode().bootstrap()
     query = {"policies": ["default"], "path": "a"}
