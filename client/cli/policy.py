@@ -132,7 +132,7 @@ def delete(app: App, name: str) -> None:
 @click.option(
     "--operation",
     default="read",
-    help="Operation to check: create, read, update, patch, delete or list.  [default: read]",
+    help="Operation to check: create, read, update, patch, delete, list or subscribe.  [default: read]",
 )
 @click.option("--accessor", default="", metavar="ACCESSOR", help="Accessor of the token that was denied.")
 @click.option(

@@ -16,6 +16,9 @@ _SYSTEM_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
 _GUESSED_DEPTH_MAX = 4
 """The maximum number of segments in the path of a disabled mount."""
 
+NOT_KV_PREFIXES = ("auth/", "cubbyhole/", "identity/", "sys/")
+"""No KV mount or namespace can be at these paths."""
+
 
 def find_kv_path(table: MountTable, path: str) -> KvPath | None:
     """Split a path at its mount. Return None unless that is a KV version 2 mount."""

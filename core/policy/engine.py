@@ -47,7 +47,7 @@ from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Decision, MergedRules
 from holdfast.core.policy.conditions import zone_of
 from holdfast.core.policy.evaluation import Evaluator, access_in_vault_mode
-from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
+from holdfast.core.policy.lint import overridden_subscriptions, short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.names import DEFAULT_POLICY, POLICY_FOLDER, WRAPPING_POLICY, policy_prefix
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.store import (
@@ -58,6 +58,7 @@ from holdfast.core.policy.store import (
     policy_name,
     policy_text,
 )
+from holdfast.core.policy.subscriptions import decide_events
 from holdfast.core.policy.templates import EntityPolicies
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken, global_store, tokens_prefix
 from holdfast.core.tokens.batch import BATCH_CHARS_MAX, BATCH_PREFIX, BatchTokens
@@ -175,6 +176,7 @@ class _Policies:
         if not rules:
             return Response(warnings=("the policy has no rules, so it allows nothing",))
         unused = [f"{word} has no effect in Holdfast" for word in ignored if word != "comment"]
+        unused += islice(overridden_subscriptions(rules).values(), _PROBLEMS_MAX)
         if not ctx.vault_api:  # Vault's clients expect 204, and a warning makes it 200
             find = partial(find_kv_path, await mount_table_in(view))
             unused += islice(short_kv_paths(rules, accessors, find), _PROBLEMS_MAX)
@@ -199,6 +201,8 @@ def diagnose_rules(path: str, rules: Sequence[Rule], accessors: set[str]) -> Ite
         yield Finding(path, problem, "correct or remove the rule", invalid=True)
     for problem in islice(weak_restrictions(rules), _PROBLEMS_MAX):
         yield Finding(path, problem, "check that the rule denies what you intend")
+    for problem in islice(overridden_subscriptions(rules).values(), _PROBLEMS_MAX):
+        yield Finding(path, problem, "check that no subscriber needs these events")
 
 
 async def _mount_accessors(ctx: HandlerContext, view: StorageView) -> set[str]:
@@ -271,7 +275,11 @@ class _CapabilityQueries:
         }
         why_fields = {
             "path": Text("Path of the denied request.", required=True),
-            "operation": Text("Operation of the denied request.", default="read", choices=tuple(Operation)),
+            "operation": Text(
+                "Operation of the denied request, or subscribe for an event.",
+                default="read",
+                choices=(*Operation, Capability.SUBSCRIBE),
+            ),
             "accessor": TokenName(accessor),
             "policies": Texts(
                 "Policies to evaluate instead of a token's policies.", count_max=PATHS_MAX, refers_to=POLICY
@@ -359,7 +367,8 @@ class _CapabilityQueries:
         return Response(data=data, warnings=warnings)
 
     async def _why_denied(self, ctx: HandlerContext, view: StorageView) -> Response:
-        operation = Operation(ctx.data["operation"] or "read")
+        requested = ctx.data["operation"] or "read"
+        operation = Operation.READ if requested == Capability.SUBSCRIBE else Operation(requested)
         path = ctx.data["path"].removeprefix("/")
         split(path, operation)
         notes: list[str] = []
@@ -369,7 +378,7 @@ class _CapabilityQueries:
                 notes.append(f"the paths are relative to the token's namespace, which is {ctx.scope.path or 'root'}")
         names = ctx.data["policies"]
         holder = None if names else await _holder_by_accessor(ctx, view)
-        summary: dict[str, Any] = {"path": path, "operation": operation.value}
+        summary: dict[str, Any] = {"path": path, "operation": str(requested)}
         if notes:
             summary["notes"] = notes
         summary["policies"] = list(holder.policies) if holder is not None else list(names)
@@ -397,6 +406,9 @@ class _CapabilityQueries:
             acl = await self._policies.acl(_tree(view), ctx.scope, names)
         else:
             acl = await self._acl(view, holder)
+        if requested == Capability.SUBSCRIBE:
+            decision = await decide_events(self._evaluator(acl, match, child), access)
+            return Response(data=summary | _explain_events(decision, acl) | {"deciding_path": child + inner})
         outcome = await self._evaluator(acl, match, child).explain(access)
         if not (outcome.decision.allowed or acl.vault_mode):
             in_vault_mode = await self._acl_in_vault_mode(view, ctx.scope, summary["policies"], holder)
@@ -498,6 +510,14 @@ def _explain(decision: Decision, acl: Acl) -> dict[str, Any]:
             {"path": source.rule.pattern, "policy": source.policy, "line": source.rule.line} for source in acl.unfilled
         ],
     }
+
+
+def _explain_events(decision: Decision, acl: Acl) -> dict[str, Any]:
+    explanation = _explain(decision, acl) | {"effects_not_evaluated": []}
+    if decision.allowed and decision.deciding is not None:
+        types = ", ".join(sorted(decision.deciding.event_types))
+        explanation["detail"] = f"the deciding rule allows events of these types: {types}"
+    return explanation
 
 
 def _rule(granted: MergedRules) -> dict[str, Any]:

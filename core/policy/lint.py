@@ -6,12 +6,18 @@ Vault accepts such rules, so they cause warnings. `insecure_settings: forbid` re
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterator, Sequence
+from itertools import islice
 
 from holdfast.common.kv_paths import KvPath
+from holdfast.core.mounts.kv_paths import NOT_KV_PREFIXES
+from holdfast.core.policy.patterns import intersect, priority
 from holdfast.core.policy.rules import Capability, Rule
 from holdfast.core.policy.templates import UNKNOWN, Directive
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.paths import check_name
+
+_PAIRS_MAX = 2000
+"""The number of pairs of rules that are compared, on the event loop."""
 
 
 def unmatchable_rules(rules: Sequence[Rule], accessors: Container[str]) -> Iterator[str]:
@@ -75,6 +81,24 @@ def weak_restrictions(rules: Sequence[Rule]) -> Iterator[str]:
                 f'line {rule.line}: in denied_parameters, a lone "*" or one inside a value is not a wildcard: use [] to'
                 " deny every value"
             )
+
+
+def overridden_subscriptions(rules: Sequence[Rule]) -> dict[int, str]:
+    """Return a message, by line, for each rule that allows reads but withholds the events that another rule grants."""
+    granting = {rule.pattern: rule.line for rule in rules if Capability.SUBSCRIBE in rule.capabilities}
+    pairs = (
+        (rule, pattern)
+        for rule in rules
+        if Capability.READ in rule.capabilities and Capability.DENY not in rule.capabilities
+        if rule.pattern not in granting and not rule.pattern.startswith(NOT_KV_PREFIXES)
+        for pattern in granting
+    )
+    return {
+        rule.line: f"line {rule.line}: the rule takes precedence over line {granting[pattern]}, so its paths send no"
+        ' events, and a cache of them stays stale: add "list", "subscribe" and subscribe_event_types to it'
+        for rule, pattern in islice(pairs, _PAIRS_MAX)
+        if intersect(rule.pattern, pattern) and priority(rule.pattern) > priority(pattern)
+    }
 
 
 def _is_possible_path(pattern: str) -> bool:

@@ -8,6 +8,7 @@ greater one.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import zip_longest
 from typing import Generic, TypeVar
 
 T = TypeVar("T")
@@ -44,6 +45,23 @@ def overlaps(pattern: str, prefix: str) -> bool:
         if pattern_segment not in ("+", segment):
             return False
     return True
+
+
+def intersect(first: str, second: str) -> bool:
+    """Return whether some path matches both patterns."""
+    for one, other in zip_longest(first.split("/"), second.split("/")):
+        if one is None or other is None:
+            return False
+        has_plus = "+" in (one, other)
+        if one.endswith("*") or other.endswith("*"):
+            return has_plus or _covers(one, other) or _covers(other, one)
+        if one != other and not has_plus:
+            return False
+    return True
+
+
+def _covers(glob: str, segment: str) -> bool:
+    return glob.endswith("*") and segment.startswith(glob[:-1])
 
 
 class _Node(Generic[T]):

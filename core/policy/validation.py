@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Any
 
 from holdfast.common import insecure
@@ -18,7 +18,7 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.policy.conditions import zone_of
-from holdfast.core.policy.lint import short_kv_paths, unmatchable_rules, weak_restrictions
+from holdfast.core.policy.lint import overridden_subscriptions, short_kv_paths, unmatchable_rules, weak_restrictions
 from holdfast.core.policy.rules import Rule
 from holdfast.core.policy.store import StoredPolicies, list_level_requirements
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -79,7 +79,9 @@ def _check(
         for rule in rules
         for warning in _find_warnings(rule, accessors, kv_paths)
     )
-    return sorted((*islice(errors, PROBLEMS_MAX), *islice(warnings, PROBLEMS_MAX)), key=lambda item: item["line"])
+    overridden = (_describe("warning", line, warning) for line, warning in overridden_subscriptions(rules).items())
+    problems = (*islice(errors, PROBLEMS_MAX), *islice(chain(warnings, overridden), PROBLEMS_MAX))
+    return sorted(problems, key=lambda item: item["line"])
 
 
 def _find_errors(rule: Rule, accessors: Container[str], level: FeatureLevel) -> Iterator[str]:

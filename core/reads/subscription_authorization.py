@@ -16,6 +16,7 @@ from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.evaluation import FilteredList
 from holdfast.core.policy.rules import Capability
 from holdfast.core.policy.store import StoredPolicies
+from holdfast.core.policy.subscriptions import decide_events
 from holdfast.core.request import Operation
 from holdfast.core.tokens import ROOT_POLICY, AuthenticatedToken
 from holdfast.core.watch.events import Event
@@ -68,11 +69,10 @@ class EventGuard:
         effects = self.admission.contexts.effects
         evaluator = await effects.evaluator(target, self.token)
         address = target.call.request.remote_address
-        # As in Vault, `list` is needed on the event's own path, without a final slash.
         query = AccessRequest(event.path, Operation.LIST, address=address, now=self.admission.runtime.now())
-        decision = await evaluator.decide(query)
+        decision = await decide_events(evaluator, query)
         rule = decision.deciding
-        if not decision.allowed or rule is None or Capability.SUBSCRIBE not in rule.capabilities:
+        if not decision.allowed or rule is None:
             return False
         if not any(matches_glob(event.type, glob) for glob in rule.event_types):
             return False
