@@ -9,7 +9,8 @@ Only reads made through the cache use it. It guarantees:
   the cluster is unavailable.
 - A cached secret is watched from about a second after its first read. A change invalidates it as soon as the node
   reports it, and an unchanged secret is not read again. If a node does not support Watch or is partitioned, entries
-  expire by age instead.
+  expire by age instead. So does a version that was requested by its number.
+- A secret is dropped when its watch or a read shows that the token has lost access to it, or to its transit key.
 - Concurrent reads of one secret share one request (single-flight). An error goes to all of them and is not cached.
 - At most `entries_max` secrets are cached, with LRU eviction.
 - The cache is cleared when the client's token changes, because the new token may have fewer permissions.
@@ -162,6 +163,8 @@ class CachedKv:
         try:
             secret = self._client.kv.get(key.path, version=key.version, mount=key.mount)
         except Exception as error:  # noqa: BLE001  it is for everybody who waits, the one who asked among them
+            with self._lock:
+                self._entries.note_failure(key, error)
             self._end_flight(key, generation)
             flight.set_exception(error)
             return
@@ -253,7 +256,11 @@ class AsyncCachedKv:
 
     async def _fetch(self, key: Key, generation: int) -> KvSecret:
         requested_at = self._clock()
-        secret = await self._client.kv.get(key.path, version=key.version, mount=key.mount)
+        try:
+            secret = await self._client.kv.get(key.path, version=key.version, mount=key.mount)
+        except Exception as error:
+            self._entries.note_failure(key, error)
+            raise
         self._check_token()
         if self._entries.keep(key, secret, requested_at, generation) and self._watcher is not None:
             self._watcher.on_cached(key)

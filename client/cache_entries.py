@@ -9,8 +9,11 @@ from typing import Any, NamedTuple
 
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import KvSecret
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 AGE_MAX_S = 86_400.0
+
+_REJECTIONS = (FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated)
 
 
 class Key(NamedTuple):
@@ -106,13 +109,19 @@ class Entries:
         for key in [key for key in self._kept if key.path == path and key.mount == mount]:
             del self._kept[key]
 
+    def note_failure(self, key: Key, error: Exception) -> None:
+        """Drop an entry whose read was rejected, so that a later outage does not bring it back."""
+        if isinstance(error, _REJECTIONS):
+            self._kept.pop(key, None)
+
     def confirm(self, mount: str, paths: Container[str], from_s: float, current_s: float) -> None:
         """Record that a watch has reported every change to `paths` between the times `from_s` and `current_s`.
 
         Cached secrets that were known to be current at or after `from_s` then count as current at `current_s`.
         """
         for key, entry in self._kept.items():
-            if key.mount == mount and key.path in paths:
+            # A watch checks access to the current version. Another version may have another transit key.
+            if key.mount == mount and key.path in paths and not key.version:
                 entry.watched |= entry.as_of_s >= from_s
                 # A version with a scheduled deletion expires without a change event.
                 if entry.watched and (entry.secret.deletion_time is None or entry.secret.data is None):

@@ -59,8 +59,9 @@ from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.cache_check import CACHE_CHECK, CacheCheck
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.forwarding import ReadForwarder
+from holdfast.core.reads.read_check import ReadCheck
 from holdfast.core.reads.read_path import Decline, MustWrite, ReadPath
-from holdfast.core.reads.watch_authorization import EngineCheck, WatchAuthorizer
+from holdfast.core.reads.watch_authorization import RequestCheck, WatchAuthorizer
 from holdfast.core.request import Request, Response
 from holdfast.core.shares.budget import current_account
 from holdfast.core.tokens.access_keys import Signer, signer_of, signer_with
@@ -126,11 +127,12 @@ class Core:
         batch = BatchReader(self._intake, self._admission.decision_cache, self._router)
         read_forwarder = ReadForwarder(self._intake, self._dispatcher, self._write, self._hand_over)
         self._reads = ReadPath(self._intake, self._admission, batch, self._write, self._hand_over, read_forwarder)
-        self._watch_authorizer = WatchAuthorizer(self._intake, self._admission, self._actions)
+        read_check = ReadCheck(self._intake, self._admission)
+        self._watch_authorizer = WatchAuthorizer(self._intake, self._admission, self._actions, read_check)
         self.allowed = self._actions.allowed
         self.transaction = self._committer.transaction
         self.inspector = Inspector(self._admission, self._committer, consensus)
-        self._cache_check = CacheCheck(self._intake, self._admission, self.inspector)
+        self._cache_check = CacheCheck(self._intake, self._admission, self.inspector, read_check)
         self.probe = Probe(self._intake, self._admission)
         self.scheduled_requests = ScheduledRequests(self._intake, self._admission)
         self._slots = RequestSlots(self.inspector, settings.limits)
@@ -282,7 +284,9 @@ class Core:
                 tenant, request = await self._slots.acquire(request)
                 check_serving()
             if request.needs == CACHE_CHECK:
-                return await self._cache_check.serve(request)
+                if not await self.inspector.has_use_limit(request.token, request.remote_address):
+                    return await self._cache_check.serve(request)
+                request = msgspec.structs.replace(request, needs="")  # no cache holds a secret for such a token
             if self._router.may_read(request):
                 try:
                     (response,) = await self._reads.serve((request,), kind)
@@ -411,15 +415,14 @@ class Core:
         return await self._dispatcher.commit(call, self._dispatcher.local)
 
     async def access(
-        self, request: Request, *, before: Access | None = None, check: EngineCheck | None = None
+        self, request: Request, *, before: Access | None = None, check: RequestCheck | None = None
     ) -> Access:
         """Authorize a watch on a read or list path. Return what it may watch and the inputs of the decision.
 
         The check is audited like a read. Raises the same errors as `handle`.
         before: the previous authorization, when an open watch is checked again. If access is still allowed, there is
             then no audit entry and no MFA check.
-        check: the engine's own access check. The records that it reads are left out of the result, because every write
-            to the watched object would otherwise invalidate the authorization.
+        check: validates the request once it is allowed.
         """
         self.check_serving()
         return await self._watch_authorizer.authorize(request, before, check)

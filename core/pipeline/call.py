@@ -22,6 +22,7 @@ from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.side_effects import SideEffectContext
+from holdfast.core.policy.acl import Decision
 from holdfast.core.quotas.lease_counts import LeaseReservation
 from holdfast.core.request import Operation, Request, Response, SideEffect
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
@@ -224,6 +225,8 @@ class Call(msgspec.Struct, eq=False):
     """A binary plugin has received the request, so it must not be retried."""
     memo: Memo | None = None
     """The results of the handler's expensive computations."""
+    decisions: list[Decision] | None = None
+    """While set, collects the policy decisions of the request and its subrequests."""
 
     def __repr__(self) -> str:
         return f"<Call {self.kind.name}>"

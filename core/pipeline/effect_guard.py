@@ -67,7 +67,10 @@ class EffectGuard:
             return self.policy.decide(target.txn, token, msgspec.structs.replace(access, path=prefix + access.path))
 
         match = partial(self._match, table, scope)
-        return Evaluator(decide=decide, match=match, prefix=prefix, vault_mode=target.vault_mode)
+        evaluator = Evaluator(decide=decide, match=match, prefix=prefix, vault_mode=target.vault_mode)
+        if target.call.decisions is None:
+            return evaluator
+        return msgspec.structs.replace(evaluator, decide=partial(_decide_and_record, evaluator, target.call.decisions))
 
     async def enforce(self, target: Target, found: MatchedPath, outcome: Outcome) -> None:
         """Audit an outcome's effects. Raise PermissionDenied if a policy or a network rule denies one of them."""
@@ -201,6 +204,12 @@ class EffectGuard:
             return self.router.find(table, path, operation, scope)
         except (NotFound, InvalidArgument, Unimplemented):
             return None
+
+
+async def _decide_and_record(evaluator: Evaluator, decisions: list[Decision], access: AccessRequest) -> Decision:
+    decision = await evaluator.decide(access)
+    decisions.append(decision)
+    return decision
 
 
 async def _move(target: Target, path: str) -> Target:

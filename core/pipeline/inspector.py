@@ -63,6 +63,10 @@ class Inspector:
         found = await self._find_token(token, remote_address)
         return found is not tokens.NOBODY and not found.entry.num_uses
 
+    async def has_use_limit(self, token: str, remote_address: str) -> bool:
+        """Return whether a token is valid from an address, and has a use limit."""
+        return bool((await self._find_token(token, remote_address)).entry.num_uses)
+
     async def tenant(self, namespace: str, path: str, token: str = "", remote_address: str = "") -> Tenant:
         """Return whose share a request uses. Invented namespaces, mounts and tokens get no share of their own."""
         scope = ROOT

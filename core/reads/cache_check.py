@@ -17,9 +17,10 @@ from holdfast.core.pipeline.intake import Intake
 from holdfast.core.policy.engine import PATHS_MAX
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.rules import Capability
+from holdfast.core.reads.read_check import ReadCheck, ValueState
 from holdfast.core.request import Consistency, Operation, Request, Response
 from holdfast.core.tokens import ROOT_POLICY
-from holdfast.proto.errors import Fatal, HoldfastError, NotFound, PermissionDenied
+from holdfast.proto.errors import Fatal, HoldfastError, InvalidArgument, NotFound, PermissionDenied, Unimplemented
 from holdfast.storage.transaction import Transaction
 
 CACHE_CHECK = "check of cached secrets"
@@ -31,11 +32,12 @@ _READS_MAX = 8
 
 @dataclass(eq=False, repr=False)
 class CacheCheck:
-    """Runs the read of each KV path, and discards its response. Nothing is committed or passed to another node."""
+    """Asks `ReadCheck` about each KV path. Nothing is committed or passed to another node."""
 
     intake: Intake
     admission: Admission
     inspector: Inspector
+    reads: ReadCheck
 
     async def serve(self, request: Request) -> Response:
         """Return the token's capabilities, without "read" wherever a cache must stop serving it."""
@@ -94,24 +96,18 @@ class CacheCheck:
         return await self.inspector.resolve("", path.removeprefix("root/"), Consistency.STALE)
 
     async def _may_serve(self, call: Call, route: ResolvedRoute) -> bool:
-        request = replace(
-            call.request, operation=Operation.READ, namespace=route.namespace, path=route.path, data={}, as_stored=True
-        )
+        request = replace(call.request, operation=Operation.READ, namespace=route.namespace, path=route.path, data={})
         try:
             read = self.intake.accept(request, call.deadline, CallKind.STREAM)
-            read.network_rule_counted = True  # the report of network rules counts only real requests
-            return await self.intake.committer.current(read, self._read)
+        except InvalidArgument:  # it may be another spelling of a secret's path
+            return False
+        read.network_rule_counted = True  # the report of network rules counts only real requests
+        try:
+            checked = await self.intake.committer.current(read, self.reads.check)
         except Fatal:
             raise
-        except NotFound as error:  # a secret that does not exist has no restriction, unlike one without its key
-            return not error.details
+        except (NotFound, Unimplemented):  # a path without a read has no restriction, unlike a secret without its key
+            return read.route is None
         except (HoldfastError, NeedsAuthorization):
             return False
-
-    async def _read(self, call: Call, txn: Transaction) -> bool:
-        admitted = await self.admission.admit(call, txn)
-        if admitted.route.spec.writes or admitted.token.entry.num_uses:
-            return False
-        data = (await run_handler(admitted)).data or {}
-        is_deleted = data.keys() == {"data", "metadata"} and data["data"] is None
-        return not is_deleted
+        return checked.value in (ValueState.READABLE, ValueState.MISSING)

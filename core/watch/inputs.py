@@ -68,17 +68,17 @@ class TableEntries(Redacted, frozen=True, kw_only=True):
 
 
 class Inputs(Redacted, frozen=True, kw_only=True):
-    """The inputs of an authorization, except the object's own policy. Most paths of a watch have equal inputs."""
+    """The inputs of an authorization, except the object itself. Most paths of a watch have equal inputs."""
 
     intake: NodeState
     """Provides the clock and the state from which the authorization was decided."""
     records: dict[bytes, int]
-    """The revision of each record other than the tables, by physical key; 0 if it does not exist."""
+    """The revision of each record, by physical key; 0 if it does not exist. With a transit key, also the tables."""
     tables: TableEntries
     expires_s: float
     """The Unix time at which the token expires, or break-glass access ends."""
     windows: tuple[Window, ...]
-    """The open `allowed_times` of the rules that match the path."""
+    """The open `allowed_times` of the rules that match the path, or that of its key."""
     keyring: Precondition | None
     """For a batch token, the keyring that decrypted it."""
 

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 
 from holdfast.cluster.raft.consensus import Transition
 from holdfast.common.globs import matches_glob
-from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext
 from holdfast.core.watch.event_source import EventSource, Gap
 from holdfast.core.watch.events import Event
 from holdfast.core.watch.messages import Changed, Resynchronize
@@ -39,7 +39,7 @@ class Publisher:
         self._has_pending = asyncio.Event()
         self._steps = 0
 
-    async def check_event_type(self, ctx: HandlerContext, _view: StorageView) -> None:
+    def check_event_type(self, ctx: HandlerContext) -> None:
         """Raise InvalidArgument if a subscription would never get an event."""
         known = self._source.describer.event_types
         if not any(matches_glob(event_type, ctx.fields["path"]) for event_type in known):

@@ -24,8 +24,8 @@ class Change(Protocol):
         ...
 
     @property
-    def has_policy(self) -> bool:
-        """Whether the object has a policy of its own, which the change may have replaced."""
+    def is_restricted(self) -> bool:
+        """Whether the object has a policy or a key of its own, which the change may have replaced."""
         ...
 
 
@@ -56,10 +56,6 @@ class Subject(Protocol):
         changed_below: returns the keys directly below a view path that changed in the same batch; None if that is no
             longer known.
         """
-        ...
-
-    async def authorize(self, ctx: HandlerContext, view: StorageView) -> None:
-        """Raise PermissionDenied if the watched object's own policy denies the request that the watch stands for."""
         ...
 
     async def visibility(self, ctx: HandlerContext, name: str) -> Visibility:

@@ -9,8 +9,8 @@ change costs one index lookup.
 - Authorization. The records that it read are indexed too. When one changes, the watch is paused until it is
   re-authorized, so nothing is reported after a revocation. A change to the namespace table or a mount table pauses it
   only to compare its own entries. The time is checked before each message and twice a second (`inputs.py`). A change to
-  a secret with a resource policy re-authorizes that path alone. A denied watch ends with a read's error. There is no
-  periodic authorization, so a new check in admission must read its data in the transaction, or add to `Inputs`.
+  a secret with a resource policy or a key re-authorizes that path alone. A denied watch ends with a read's error. There
+  is no periodic authorization, so a new check of reads must read its data in the transaction, or add to `Inputs`.
 - Names. A change below a watched folder is checked at delivery, like a name in a recursive list. A hidden change is
   dropped, or replaced by "resynchronize" if the client may have cached the secret: it may read it, or its authorization
   has changed.
@@ -41,7 +41,7 @@ from holdfast.cluster import beat
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin import HandlerContext
 from holdfast.core.request import Consistency, Request
 from holdfast.core.shares.limit import Limit
 from holdfast.core.shares.queue import FairQueue
@@ -72,6 +72,9 @@ PULSE_S = 0.5
 _EXCESS_MAX = 64
 """The number of watches above the limit: newcomers that are being authorized, and displaced ones that are closing."""
 
+_AUTHORIZED_PER_ITERATION = 8
+"""The number of paths authorized between yields to the event loop. Each can decrypt a secret of 1 MiB."""
+
 _BARRIER_S = 5.0
 _PENDING_MAX = 10_000
 _ATTEMPTS_MAX = 16
@@ -87,12 +90,12 @@ class Gatekeeper(Protocol):
         request: Request,
         *,
         before: Access | None,
-        check: Callable[[HandlerContext, StorageView], Awaitable[None]],
+        check: Callable[[HandlerContext], None] | None,
     ) -> Access:
         """Return the authorization, or raise the error that an equivalent read would.
 
         before: the previous authorization. A successful re-authorization is not audited.
-        check: the engine's own check of the request.
+        check: validates the request once it is allowed.
         """
         ...
 
@@ -271,11 +274,13 @@ class Watches:
 
     async def _admit(self, watch: Watch, indexes: Collection[int], since: int = 0) -> None:
         """Authorize some requests of a watch, and index it. Raises the error that denies it."""
-        check = self._publisher.check_event_type if watch.is_subscription else self._subject.authorize
+        check = self._publisher.check_event_type if watch.is_subscription else None
         for _ in range(_ATTEMPTS_MAX):
             began_at = self._state_changes
             accesses = dict(enumerate(watch.accesses))
-            for index in sorted(indexes):
+            for count, index in enumerate(sorted(indexes), 1):
+                if not count % _AUTHORIZED_PER_ITERATION:
+                    await asyncio.sleep(0)
                 request = watch.requests[index]
                 access = await self._access(request, before=accesses.get(index), check=check)
                 accesses[index] = access.share_with(accesses.values())  # now, since a whole fleet may be connecting
@@ -284,7 +289,7 @@ class Watches:
             if self._state_changes == began_at:
                 return
             if await self._still_valid(watch):
-                indexes = await self._find_own_policies(watch) if has_new_targets and not watch.is_subscription else ()
+                indexes = await self._find_restricted(watch) if has_new_targets and not watch.is_subscription else ()
             else:
                 indexes = range(len(watch.requests))
             if not indexes:
@@ -316,12 +321,12 @@ class Watches:
     async def _still_valid(self, watch: Watch) -> bool:
         return all([await inputs.match_records() and await inputs.match_tables() for inputs in watch.inputs])
 
-    async def _find_own_policies(self, watch: Watch) -> list[int]:
-        """Return the indexes of the watched objects that may have a policy of their own."""
+    async def _find_restricted(self, watch: Watch) -> list[int]:
+        """Return the indexes of the watched objects that may have a policy or a key of their own."""
         indexes = []
         for index, access in enumerate(watch.accesses):
             try:
-                if not access.folder and (await self._describe(access.view_prefix, access.path, None)).has_policy:
+                if not access.folder and (await self._describe(access.view_prefix, access.path, None)).is_restricted:
                     indexes.append(index)
             except (Inconsistent, TornRead):
                 indexes.append(index)
@@ -418,13 +423,13 @@ class Watches:
         try:
             what = await self._describe(places[0].view_prefix, path, applied.changed)
             message = Changed(applied.before, what)
-            has_policy = what.has_policy
+            is_restricted = what.is_restricted
         except (Inconsistent, TornRead):  # the watchers read it again, and other watches continue
             message = Resynchronize(applied.before)
-            has_policy = True
+            is_restricted = True
         watches = dict.fromkeys(watch for target in places for watch in target.watches)
         for count, watch in enumerate(watches, 1):
-            if has_policy and (indexes := watch.indexes_of(path)):
+            if is_restricted and (indexes := watch.indexes_of(path)):
                 self._schedule_review(watch, indexes)
             watch.put(message)
             if not count % NOTIFIED_PER_ITERATION:

@@ -12,12 +12,11 @@ from datetime import datetime
 
 import msgspec
 
-from holdfast.core.plugin import HandlerContext, Operation, StorageView
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.watch import Visibility
 from holdfast.engines.kv.effects import LIST
 from holdfast.engines.kv.listing.names import NameFilter
-from holdfast.engines.kv.records import load
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.unversioned import is_unversioned
 
@@ -41,13 +40,13 @@ class SecretChange:
 
     path: relative to the mount.
     version: the version that `kind` refers to, or 0 if the secret no longer exists.
-    has_policy: whether the secret has a resource policy.
+    is_restricted: whether the secret has a resource policy, or its current version a transit key.
     """
 
     path: str = field(repr=False)
     kind: ChangeKind
     version: int
-    has_policy: bool = False
+    is_restricted: bool = False
 
 
 class WatchedSecrets:
@@ -55,10 +54,6 @@ class WatchedSecrets:
 
     def record(self, path: str) -> str:
         return f"meta/{path}" if path else "meta"
-
-    async def authorize(self, ctx: HandlerContext, view: StorageView) -> None:
-        if ctx.operation is not Operation.LIST:
-            await load(ctx, view)
 
     async def visibility(self, ctx: HandlerContext, name: str) -> Visibility:
         names = NameFilter(ctx, "data/", LIST)
@@ -78,7 +73,9 @@ class WatchedSecrets:
             secret = Secret.decode(record)
         except (msgspec.MsgspecError, ValueError):
             raise undecodable("a secret's metadata", record) from None
-        return replace(self._describe_secret(secret, path, changed_below, now), has_policy=secret.guarded)
+        current = secret.version(0)
+        is_restricted = secret.guarded or (current is not None and bool(current.key))
+        return replace(self._describe_secret(secret, path, changed_below, now), is_restricted=is_restricted)
 
     def _describe_secret(
         self, secret: Secret, path: str, changed_below: Callable[[str], Sequence[str]] | None, now: datetime

@@ -137,7 +137,8 @@ class VaultGateway:
             except DownloadAborted:
                 raise  # the server aborts the stream, which signals the failure to the client
             except HoldfastError as error:
-                reported = proxy_cache.as_denial(error) if proxy_cache.is_check(scope, headers) else error
+                may_be_check = proxy_cache.is_check(scope, headers)
+                reported = proxy_cache.as_denial(error, account.request) if may_be_check else error
                 reply = error_response(reported, await self._resolve_again(route), scope["method"])
             if reply is None:
                 return

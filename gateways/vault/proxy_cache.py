@@ -11,18 +11,16 @@ from collections.abc import Mapping
 
 import msgspec
 
+from holdfast.core.mounts.kv_paths import NOT_KV_PREFIXES
 from holdfast.core.mounts.resolved_route import Routes
 from holdfast.core.reads.cache_check import CACHE_CHECK
-from holdfast.core.request import Operation, Response
+from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Scope
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.vault.requests import VaultRequest
 from holdfast.proto.errors import Cancelled, HoldfastError, PermissionDenied, Unauthenticated, Unavailable
 
 _BACKUP = Routes("kv: backup/{path...}")
-
-_OTHER_CALLERS_FIELDS = ("namespace", "path", "paths", "sources", "token")
-"""An error about one of these parameters shows that the request was not the proxy's."""
 
 
 def is_from_proxy(scope: Scope) -> bool:
@@ -45,27 +43,32 @@ def is_check(scope: Scope, headers: Mapping[str, str]) -> bool:
 
 
 def as_check(parsed: VaultRequest) -> VaultRequest:
-    """Mark such a request for `core/reads/cache_check.py`, unless it has more than a list of paths."""
+    """Mark such a request for `core/reads/cache_check.py`, unless the proxy cannot have sent its body."""
     paths = parsed.data.get("paths")
     if len(parsed.data) != 1 or not isinstance(paths, list) or set(map(type, paths)) != {str} or not all(paths):
+        return parsed
+    if len(set(paths)) < len(paths) or any(path.startswith(NOT_KV_PREFIXES) for path in paths):
         return parsed
     return msgspec.structs.replace(parsed, read_form=CACHE_CHECK)
 
 
-def as_denial(error: HoldfastError) -> HoldfastError:
+def as_denial(error: HoldfastError, request: Request | None) -> HoldfastError:
     """Return an error of the check in a form that ends the token's cached access. An outage does not end it.
 
     The status must change too: the proxy retries 429 and 5xx until its own timeout, which it then ignores.
+    request: None if unknown, as when the body was too large to parse.
     """
+    if request is not None and request.needs != CACHE_CHECK:
+        return error
     is_outage = isinstance(error, Unavailable) and not isinstance(error, Cancelled)
-    if is_outage or isinstance(error, Unauthenticated | PermissionDenied) or error.field in _OTHER_CALLERS_FIELDS:
+    if is_outage or isinstance(error, Unauthenticated | PermissionDenied) or error.field == "namespace":
         return error
     return PermissionDenied(f"permission denied: the token's access could not be confirmed: {error.message}")
 
 
 def is_checkable(parsed: VaultRequest, call: Call, response: Response) -> bool:
     """Return whether the check, which knows only the token and the path, can repeat a KV request."""
-    if parsed.route.is_versioned_kv and parsed.route in _BACKUP:
+    if parsed.route.engine != "kv" or (parsed.route.is_versioned_kv and parsed.route in _BACKUP):
         return False
     return parsed.operation is Operation.READ and not (parsed.data or call.mfa or response.wrap_info)
 

@@ -9,9 +9,15 @@ _GUARD = "core/reads/subscription_authorization.py", "EventGuard._decide"
 
 MUTANTS = (
     Mutant(
+        "watches_ignore_keys",
+        "a cache keeps serving a secret whose transit key is disabled",
+        Edit("core/reads/read_check.py", "_try_handler", "subrequests.was_called", "False"),
+        ("tests/unit/core/watch/test_core_watch_inputs.py::test_a_watch_ends_when_its_secret_cannot_be_decrypted",),
+    ),
+    Mutant(
         "events_need_no_subscribe",
         "a token that may only list a secret receives its events",
-        Edit(*_GUARD, "Capability.SUBSCRIBE not in rule.capabilities", "False"),
+        Edit("core/policy/subscriptions.py", "decide_events", "Capability.SUBSCRIBE not in rule.capabilities", "False"),
         (f"{_UNIT}event_needs_list_subscribe_and_its_type_on_its_path",),
     ),
     Mutant(

@@ -38,6 +38,12 @@ class WebSocketClient:
             assert frame.opcode in (Opcode.PING, Opcode.PONG), f"unexpected frame: {frame}"
         return bytes(frame.data)
 
+    def messages(self) -> Iterator[bytes]:
+        """Yield the text messages until the server closes the stream."""
+        while (frame := self._next()).opcode is not Opcode.CLOSE:
+            if frame.opcode is Opcode.TEXT:
+                yield bytes(frame.data)
+
     def await_close(self) -> tuple[int, str]:
         close = Close.parse(self.receive(Opcode.CLOSE))
         return close.code, close.reason

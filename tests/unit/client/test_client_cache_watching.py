@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 
 import pytest
 from support.fake_server import TOKEN, FakeNode
@@ -122,6 +123,32 @@ def test_heartbeats_keep_unchanged_entries_fresh(rig: Any) -> None:
         assert cache.get("a").version == 2
     clock.now += AGE_S
     assert cache.get("a").version == 3, "no heartbeat came, so nobody knows"
+
+
+def test_heartbeats_do_not_refresh_a_numbered_version(rig: Any) -> None:
+    """It may have another key than the current version, which is the one that the watch checks."""
+    cache, kv, clock, _ = rig
+    watch = standing(cache, kv, clock)
+    first = cache.get("a", version=1)
+    clock.now += AGE_S
+    watch.tell(KvEventKind.HEARTBEAT)
+    assert cache.get("a", version=1) != first
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+async def test_denied_secret_is_not_served_during_a_later_outage(is_async: bool) -> None:
+    outcomes = [KvSecret(1, None, data={}), PermissionDenied("denied"), Unavailable("down")]
+    kv = SimpleNamespace(get=(mock.AsyncMock if is_async else mock.Mock)(side_effect=outcomes))
+    client = SimpleNamespace(kv=kv, token="one")
+    cache = (AsyncCachedKv if is_async else CachedKv)(client, max_age_s=0, stale_if_unavailable_s=60, clock=Clock())
+
+    async def get() -> KvSecret:
+        return await cache.get("a") if is_async else cache.get("a")
+
+    await get()
+    for error in (PermissionDenied, Unavailable):
+        with pytest.raises(error):
+            await get()
 
 
 def test_heartbeat_refreshes_only_to_its_timestamp(rig: Any) -> None:

@@ -16,6 +16,7 @@ from support.watches import new_watches
 from holdfast.core.request import Request
 from holdfast.core.watch import Access, Heartbeat, Watch
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.engines.transit.engine import TransitEngine
 from holdfast.proto.errors import HoldfastError, PermissionDenied
 from holdfast.storage.transaction import Transaction
 
@@ -27,6 +28,10 @@ ONLY_OPERATORS = {"cidrs": "192.0.2.0/24", "mode": "enforced"}
 def policy(condition: str = "", more: str = "") -> dict[str, str]:
     create = 'path "auth/token/create" { capabilities = ["update"] }'
     return {"policy": f'path "kv/*" {{\ncapabilities = ["read", "list"]\n{condition}\n}}\n{create}\n{more}'}
+
+
+def key_policy(condition: str = "") -> dict[str, str]:
+    return {"policy": f'path "transit/decrypt/k" {{\ncapabilities = ["update"]\n{condition}\n}}'}
 
 
 # A step is a write, or a number of seconds. `{name}` stands for a value of `Rig.names`.
@@ -77,7 +82,21 @@ RESTRICTING: dict[str, Any] = {
     "resource policy": ("update", "org/team/kv/resource-policy/b", {"policy": DENY_READ}),
     "a day": 24 * HOUR_S,
 }
-STEPS = UNRELATED | HARMLESS | RESTRICTING
+ENCRYPTING: dict[str, Any] = {
+    "set key": ("update", "org/team/kv/metadata/b", {"key": "transit/k"}),
+    "write with key": ("update", "org/team/kv/data/b", {"data": {}}),
+    "rotate key": ("update", "org/team/transit/keys/k/rotate", {}),
+    "key window": ("update", "org/team/sys/policies/acl/key", key_policy('allowed_times = ["00:00-00:30"]')),
+}
+RESTRICTING_KEY: dict[str, Any] = {
+    "deny key": ("delete", "org/team/sys/policies/acl/key", {}),
+    "disable key": ("update", "org/team/transit/versions/k/1", {"enabled": False}),
+    "retire key": ("update", "org/team/transit/keys/k/config", {"min_decryption_version": 2}),
+    "disable key mount": ("delete", "org/team/sys/mounts/transit", {}),
+    "move key mount": ("update", "org/team/sys/remount", {"from": "transit", "to": "keys"}),
+    "key network rule": ("update", "org/team/sys/network-rules/rule/k", {"path": "transit", **ONLY_OPERATORS}),
+}
+STEPS = UNRELATED | HARMLESS | RESTRICTING | ENCRYPTING | RESTRICTING_KEY
 WATCHED = [("read", "data/a")], [("read", "data/a"), ("read", "data/b")], [("list", "metadata")]
 
 
@@ -86,7 +105,7 @@ class Rig:
 
     def __init__(self, stack: AsyncExitStack) -> None:
         self.stack = stack
-        self.node = node = CoreNode()
+        self.node = node = CoreNode(engines=[TransitEngine()])
         node.time += -node.time % (24 * HOUR_S)
         self.watches = new_watches(
             node.consensus,
@@ -119,6 +138,9 @@ class Rig:
             *((f"sys/auth/{name}", {"type": "approle"}) for name in ("approle", "other")),
             *((f"kv/data/{name}", {"data": {}}) for name in "abc"),
             ("sys/policies/acl/app", policy()),
+            ("sys/mounts/transit", {"type": "transit"}),
+            ("transit/keys/k", {}),
+            ("sys/policies/acl/key", key_policy()),
             ("identity/mfa/method/totp", {"method_name": "phone", "issuer": "test"}),
             ("auth/approle/role/r", role),
         ):
@@ -126,7 +148,7 @@ class Rig:
         client = {"namespace": "org/team", "remote_address": "10.0.0.1:1"}
         login = await node.auth("auth/approle/login", {"role_id": "r"}, token="", **client)
         self.names = {"login": login["client_token"], "entity": login["entity_id"]}
-        group = {"policies": ["app"], "member_entity_ids": [login["entity_id"]]}
+        group = {"policies": ["app", "key"], "member_entity_ids": [login["entity_id"]]}
         await node.ask("update", "org/team/identity/group/name/g", group)
         tokens = [login["client_token"], node.token]
         for kind in ("service", "batch"):
@@ -218,6 +240,22 @@ async def test_a_restriction_ends_the_watches_whose_reads_it_denies(step: str) -
         assert await rig.compare()
 
 
+@pytest.mark.parametrize("step", [*RESTRICTING_KEY, "an hour"])
+async def test_a_watch_ends_when_its_secret_cannot_be_decrypted(step: str) -> None:
+    async with running(ENCRYPTING) as rig:
+        await rig.take(step)
+        assert await rig.compare()
+
+
+@pytest.mark.parametrize("steps", [["deny key", "set key"], ["set key", "disable key"]])
+async def test_a_watch_follows_a_key_that_its_secret_gets_later(steps: list[str]) -> None:
+    async with running() as rig:
+        for step in steps:
+            assert not await rig.compare()
+            await rig.take(step)
+        assert await rig.compare()
+
+
 @pytest.mark.parametrize("steps", [["open window"], ["break glass", "network rule"]])
 async def test_access_that_ends_without_a_write_ends_the_watch_before_its_next_message(steps: list[str]) -> None:
     async with running(steps) as rig:
@@ -262,8 +300,8 @@ async def test_a_watch_uses_the_cached_decisions_of_reads(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(n, marks=pytest.mark.exhaustive) for n in range(2, 60))])
 async def test_watches_agree_with_reads_in_a_random_history(seed: int) -> None:
-    weights = [1 if name in RESTRICTING else 3 for name in STEPS]
-    async with running() as rig:
+    weights = [1 if name in RESTRICTING | RESTRICTING_KEY else 3 for name in STEPS]
+    async with running(["set key", "write with key"] if seed % 2 else ()) as rig:
         for step in random.Random(seed).choices(list(STEPS), weights, k=20):
             with suppress(HoldfastError):  # an earlier step may have made it impossible
                 await rig.take(step)

@@ -42,7 +42,10 @@ async def check(node: CoreNode, token: str, data: Any, method: str = "PUT", **op
     return json.loads(body) | {"request_id": ""}
 
 
-@pytest.mark.parametrize("paths", [[PLAIN], ["secret/data/missing", "secret/data/*", "unmounted/a", "sys/mounts"]])
+@pytest.mark.parametrize(
+    "paths",
+    [[PLAIN], ["secret/data/missing", "secret/data/*", "unmounted/a", "secret/*", "secret/delete/plain", "secret/"]],
+)
 async def test_response_without_a_restriction_is_that_of_other_callers(paths: list[str]) -> None:
     node, token = await start()
     for caller in (token, node.token):
@@ -58,6 +61,8 @@ async def test_other_callers_get_what_the_policies_grant() -> None:
         await check(node, token, {"paths": RESTRICTED}),
     ):
         assert response["capabilities"] == ["read", "update"]
+    for other in (RESTRICTED, "sys/mounts", "auth/token/create"):
+        assert "read" in (await check(node, token, {"paths": [RESTRICTED, other]}))[RESTRICTED]
     assert await check(node, token, {}) == await check(node, token, {}, "POST")
 
 
@@ -67,14 +72,27 @@ async def test_each_spelling_of_a_restricted_path_loses_read(path: str) -> None:
     assert (await check(node, token, {"paths": [path]}))[path] == ["update"]
 
 
-@pytest.mark.parametrize("num_uses", [0, 1])
-async def test_check_writes_nothing_and_is_audited_once(num_uses: int) -> None:
+async def test_use_limited_token_is_another_caller() -> None:
+    node, token = await start(num_uses=1)
+    assert "read" in (await check(node, token, {"paths": [PLAIN]}))[PLAIN]
+    assert "errors" in await check(node, token, {"paths": [PLAIN]})
+
+
+async def test_other_go_callers_keep_their_errors() -> None:
+    node, token = await start()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "sys/namespaces/api-lock/lock/team")
+    put, post = [await check(node, token, {"path": PLAIN}, method, namespace="team") for method in ("PUT", "POST")]
+    assert put == post
+
+
+async def test_check_writes_nothing_and_is_audited_once() -> None:
     device = RecordingAuditDevice()
-    node, token = await start(device, num_uses=num_uses)
+    node, token = await start(device)
     device.entries.clear()
     node.before_write(lambda: pytest.fail("the check wrote"))
     response = await check(node, token, {"paths": [PLAIN, RESTRICTED, "secret/backup/plain"]})
-    assert ("read" in response[PLAIN]) == (not num_uses)
+    assert "read" in response[PLAIN]
     assert len(device.entries) == 2
 
 
