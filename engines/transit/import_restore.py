@@ -204,9 +204,11 @@ async def _version_from_request(ctx: HandlerContext, view: StorageView, kind: Ke
     hashed = _HASHES.get((ctx.data["hash_function"] or "sha256").lower().replace("-", ""))
     if hashed is None or (ctx.like_vault and ctx.data["hash_function"] == ""):
         raise InvalidArgument(f"hash_function must be one of {', '.join(_HASHES).upper()}", field="hash_function")
-    unwrapped = None
+    unwrapped: bytes | None = None
     for wrapping in await store.unwrapping_keys(view):
-        unwrapped = unwrapped or await ctx.compute(_unwrap_key, wrapping, wrapped, hashed)
+        unwrapped = await ctx.compute(_unwrap_key, wrapping, wrapped, hashed)
+        if unwrapped is not None:
+            break
     if unwrapped is None:
         raise InvalidArgument(
             "ciphertext cannot be decrypted: send a 32-byte AES key, encrypted with RSA-OAEP for this mount's"
