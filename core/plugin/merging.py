@@ -231,29 +231,3 @@ async def group_with_ids(
                 break
             await assign(histories.serving, name)
     return groups
-
-
-def unversioned_keys(stored_at: str, api_path: str) -> MergeRule:
-    """Return the rule for a key, or a folder of keys, with one record each and no disabled state."""
-
-    async def split(histories: Histories) -> AsyncIterator[ChangedObject]:
-        for path, record in histories.changed.items():
-            yield ChangedObject(name=path, path=api_path + path.removeprefix(stored_at), records={path: record})
-
-    return MergeRule(kind="key", owned=(stored_at,), split=split, merge=_merge_unversioned)
-
-
-async def _merge_unversioned(merge: Merge) -> None:
-    serving = await merge.serving.get(merge.name)
-    other = merge.changed[merge.name]
-    if other == serving:
-        return
-    if other is None and merge.context.after_restore:
-        merge.propose(Step.MANUAL, "it was deleted, and cannot be disabled: delete it again if it must not be used")
-    elif other is None:
-        if merge.propose(Step.RETIRE, "it was deleted, but the primary may have replaced it"):
-            merge.serving.delete(merge.name)
-    elif serving is not None:
-        merge.propose(Step.MANUAL, "each history has its own: the other is added only once the serving one is deleted")
-    elif merge.propose(Step.ADOPT, "it was created"):
-        merge.serving.put(merge.name, other)

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator
-from dataclasses import replace as replace_fields
 
 import msgspec
 from msgspec.structs import replace
@@ -22,7 +21,7 @@ from holdfast.core.plugin.merging import (
     MergeRule,
     Step,
     group_records,
-    unversioned_keys,
+    split_by_name,
 )
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
@@ -100,13 +99,12 @@ async def _merge_namesake(
 
 async def _repeat_deletion(merge: Merge, serving: Transformation) -> None:
     path = f"transformation/{merge.name}"
-    if merge.context.after_restore:
-        is_restored = serving.created is msgspec.UNSET or merge.is_from_before_fork(serving.created)
-        if is_restored and serving.allowed_roles and merge.propose(Step.RETIRE, "the transformation was deleted"):
-            save(merge.serving, path, replace(serving, allowed_roles=()))
-    elif serving.type == MASKING:
+    if serving.type == MASKING and not merge.context.after_restore:
         if merge.propose(Step.RETIRE, "the transformation was deleted"):
             merge.serving.delete(path)
+    elif serving.created is msgspec.UNSET or merge.may_be_revived(serving.created):
+        if serving.allowed_roles and merge.propose(Step.RETIRE, "the transformation was deleted, so it is disabled"):
+            save(merge.serving, path, replace(serving, allowed_roles=()))
     elif merge.propose_destruction(serving.created):
         merge.serving.delete(path)
         merge.serving.delete(f"key/{merge.name}")
@@ -185,14 +183,27 @@ async def _is_index(_histories: Histories, path: str) -> bool:
 
 
 def _format_rule(kind: str) -> MergeRule:
-    rule = unversioned_keys(f"{kind}/", f"{kind}/")
+    folder = f"{kind}/"
 
-    async def merge_unless_used(merge: Merge) -> None:
-        if merge.is_deleted(merge.name) and await merge.serving.get(merge.name):
-            await safeguards.check_unused(merge.serving, merge.name)
-        await rule.merge(merge)
+    async def merge_format(merge: Merge) -> None:
+        path = folder + merge.name
+        serving = await merge.serving.get(path)
+        other = merge.changed[path]
+        if other == serving:
+            return
+        if other is None:
+            await safeguards.check_unused(merge.serving, path)
+            if merge.propose(Step.RETIRE, "it was deleted, but the primary may have replaced it"):
+                merge.serving.delete(path)
+        elif serving is not None:
+            merge.propose(
+                Step.MANUAL, "each history has its own: the other is added only once the serving one is deleted"
+            )
+        elif merge.propose(Step.ADOPT, "it was created"):
+            merge.serving.put(path, other)
 
-    return replace_fields(rule, kind=kind, merge=merge_unless_used, after_restore=False)
+    split = split_by_name(folder, folder)
+    return MergeRule(kind=kind, owned=(folder,), split=split, merge=merge_format, after_restore=False)
 
 
 MERGE_RULES = (
