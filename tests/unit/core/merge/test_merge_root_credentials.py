@@ -19,7 +19,7 @@ ROTATE = "database/rotate-root/db"
 
 class CheckingDriver(FakeDriver):
     async def run(self, target: Any, texts: Any, until: Any) -> None:
-        if target.password != self.users["root"]:
+        if self.users["root"] not in target.passwords:
             raise NothingDone(FailedPrecondition("the password is wrong"))
         await super().run(target, texts, until)
 
