@@ -117,6 +117,7 @@ class State:
             "id": str(next(self._numbers)),
             "name": name,
             "status": "RUNNING",
+            "creationTimestamp": "2023-11-14T22:13:20Z",
             "zone": zone,
             "selfLink": f"{zone}/instances/{name}",
             "labels": labels or {},
