@@ -46,7 +46,7 @@ _THROTTLED = frozenset({"Throttling", "ThrottlingException", "RequestLimitExceed
 _FAILED = frozenset({"ServiceUnavailable", "ServiceFailure", "InternalFailure", "InternalError"})
 _NOT_FOUND = "NoSuchEntity"
 
-_PRIVATE = ("ExternalId", "TokenCode", "Policy", "PolicyDocument")
+_PRIVATE = ("ExternalId", "TokenCode", "Policy", "PolicyArn", "PolicyDocument")
 """The arguments that an error must not show to a client who may only request credentials."""
 
 _REPEATABLE = ("assume_role", "get_", "list_")

@@ -8,6 +8,7 @@ from mutants import (
     batched_reads,
     clients,
     clocks,
+    cloud_logins,
     contact,
     copies,
     durability,
@@ -83,6 +84,7 @@ MUTANTS: tuple[Mutant, ...] = (
     *reversals.MUTANTS,
     *revocations.MUTANTS,
     *azure_vaults.MUTANTS,
+    *cloud_logins.MUTANTS,
     *rollback.MUTANTS,
     *vault_versions.MUTANTS,
 )

@@ -112,6 +112,7 @@ async def test_sts_credentials_use_requested_role(aws: MotoServer, root: dict[st
         root, deploy={"credential_type": "assumed_role", "role_arns": ROLE_ARN, "session_tags": "a=b"},
         guest={"credential_type": "federation_token", "iam_groups": "readers"},
     )  # fmt: skip
+    rig.time = time.time()  # moto's expiry limits the lease
     given = await rig.respond("update", "aws/sts/deploy", {"ttl": "20m", "role_session_name": "release-7"})
     assert given.data["arn"] == "arn:aws:sts::123456789012:assumed-role/deploy/release-7"
     assert (given.lease_duration_s, given.data["ttl"], given.renewable) == (1200, 1200, False)
