@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.administrator import DISPLAY_NAME, administrator
 from support.running import running_cluster
 from support.servers.mysql import mysql_server
 from support.servers.nosql import mongodb_server, valkey_server
@@ -24,6 +25,7 @@ def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> N
         mongodb_server() as mongodb,
         valkey_server() as valkey,
         running_cluster(1) as running,
+        administrator(running) as token,
     ):
         postgresql.sql("CREATE DATABASE mydb")
         with postgresql.connect(database="mydb") as session:
@@ -35,7 +37,7 @@ def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> N
             "HOME": str(tmp_path),
             "HOLDFAST_ADDR": running.cluster.nodes[0].api_address,
             "HOLDFAST_CACERT": str(running.cluster.ca_file),
-            "HOLDFAST_TOKEN": running.token,
+            "HOLDFAST_TOKEN": token,
         }
         page = (
             PAGE.read_text()
@@ -66,7 +68,7 @@ def test_database_page_examples_create_users_on_each_server(tmp_path: Path) -> N
                 (tmp_path / block.split()[1]).write_text(block)
         [user] = postgresql.users()
         assert user in output
-        assert "v-root-shop-" in output
-        assert "v-root-orders-" in output
-        assert "V_ROOT_CACHE_" in output
+        assert f"v-{DISPLAY_NAME}-shop-" in output
+        assert f"v-{DISPLAY_NAME}-orders-" in output
+        assert f"V_{DISPLAY_NAME.upper()}_CACHE_" in output
         assert not mysql.users()

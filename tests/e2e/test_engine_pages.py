@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
+from support.administrator import administrator
 from support.dns_server import DnsServer
 from support.page_shell import PageShell
 from support.prerequisites import require
@@ -38,7 +39,7 @@ def cluster() -> Iterator[Running]:
 
 
 @pytest.fixture
-def shell(cluster: Running, tmp_path: Path) -> Shell:
+def shell(cluster: Running, tmp_path: Path) -> Iterator[Shell]:
     address, ca_file = cluster.cluster.nodes[0].api_address, cluster.cluster.ca_file.resolve()
     (tmp_path / "ca.crt").symlink_to(ca_file)
     environment = {
@@ -46,11 +47,11 @@ def shell(cluster: Running, tmp_path: Path) -> Shell:
         "HOME": str(tmp_path),
         "HOLDFAST_ADDR": address,
         "HOLDFAST_CACERT": str(ca_file),
-        "HOLDFAST_TOKEN": cluster.token,
         "VAULT_ADDR": f"https://{address}",
         "REQUESTS_CA_BUNDLE": str(ca_file),
     }
-    return Shell(tmp_path, f"https://{address}", environment)
+    with administrator(cluster) as token:
+        yield Shell(tmp_path, f"https://{address}", environment | {"HOLDFAST_TOKEN": token})
 
 
 @pytest.mark.requires("certbot", "curl", "root")  # http-01 uses port 80

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from support.administrator import administrator
 from support.running import running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
@@ -23,13 +24,13 @@ def test_operator_page_examples_succeed(tmp_path: Path) -> None:
     marked = {page.stem for page in DOCS.rglob("*.md") if BLOCK.search(page.read_text())}
     assert marked == set(PAGES)
     (tmp_path / "admin.hcl").write_text('path "*" { capabilities = ["read", "list"] }\n')
-    with running_cluster(1) as running:
+    with running_cluster(1) as running, administrator(running) as token:
         environment = os.environ | {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "HOME": str(tmp_path),
             "HOLDFAST_ADDR": running.cluster.nodes[0].api_address,
             "HOLDFAST_CACERT": str(running.cluster.ca_file),
-            "HOLDFAST_TOKEN": running.token,
+            "HOLDFAST_TOKEN": token,
         }
         for page in PAGES:
             for block in BLOCK.findall(next(DOCS.rglob(f"{page}.md")).read_text()):

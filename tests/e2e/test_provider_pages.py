@@ -11,6 +11,7 @@ from pathlib import Path
 
 import ldap3
 import pytest
+from support.administrator import DISPLAY_NAME, administrator
 from support.google_cloud import google_cloud
 from support.instance_documents import ACCOUNT, DocumentSigner
 from support.running import running_cluster
@@ -49,13 +50,13 @@ class Shell:
 @pytest.fixture(scope="module")
 def shell(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shell]:
     folder = tmp_path_factory.mktemp("pages")
-    with running_cluster(1) as running:
+    with running_cluster(1) as running, administrator(running) as token:
         variables = {
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
             "HOME": str(folder),
             "HOLDFAST_ADDR": running.cluster.nodes[0].api_address,
             "HOLDFAST_CACERT": str(running.cluster.ca_file),
-            "HOLDFAST_TOKEN": running.token,
+            "HOLDFAST_TOKEN": token,
         }
         yield Shell(folder, os.environ | ENVIRONMENT | variables)
 
@@ -77,7 +78,7 @@ def test_ldap_page_examples_log_in_and_issue_credentials(shell: Shell, tmp_path:
         assert re.search(r"policies .*\bops\b", shell.run("auth-methods/ldap.md", "", server | passwords))
         account = {"cn=engine": "cn=manager", "bindpass=...": f"bindpass='{PASSWORDS['manager']}'"}
         output = shell.run(engine_page, "", server | account)
-    assert "v_root_web_" in output
+    assert f"v_{DISPLAY_NAME}_web_" in output
     assert re.search(r"check_ins .*admin-1", output)
 
 

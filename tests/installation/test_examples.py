@@ -18,6 +18,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
+from support.administrator import administrator
 from support.checkout import tracked
 from support.page_shell import PageShell
 from support.response_dropping_relay import ResponseDroppingRelay
@@ -113,8 +114,9 @@ def environment(running: Running, installation: Path) -> dict[str, str]:
         "HOLDFAST_ADDR": ",".join(running.cluster.addresses),
         "HOLDFAST_CACERT": str(running.cluster.ca_file),
     }
-    shell = PageShell(installation, "", variables | {"HOLDFAST_TOKEN": running.config().token})
-    role_id, secret_id = shell.run(documented("setup") + "echo $ROLE_ID $SECRET_ID").split()[-2:]
+    with administrator(running) as token:
+        shell = PageShell(installation, "", variables | {"HOLDFAST_TOKEN": token})
+        role_id, secret_id = shell.run(documented("setup") + "echo $ROLE_ID $SECRET_ID").split()[-2:]
     return variables | {"ROLE_ID": role_id, "SECRET_ID": secret_id}
 
 

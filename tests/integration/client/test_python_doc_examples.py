@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from support.administrator import administrator
 from support.running import Running
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/reference/python.md"
@@ -18,12 +19,12 @@ def example(name: str) -> str:
 
 
 def test_documented_python_examples_run(running: Running) -> None:
-    with running.client() as client:
+    with running.client() as client, administrator(running) as token:
         environment = {
             **os.environ,
             "HOLDFAST_ADDR": running.cluster.nodes[0].api_address,
             "HOLDFAST_CACERT": str(running.cluster.ca_file),
-            "HOLDFAST_TOKEN": running.token,
+            "HOLDFAST_TOKEN": token,
         }
         client.kv.put("myapp/db", {"password": "s3cr3t"})
         for name, printed in (("watch", "written myapp/db"), ("cache", "kept=999, asked=1"), ("together", "50")):

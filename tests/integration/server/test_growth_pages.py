@@ -4,6 +4,7 @@ import shlex
 from pathlib import Path
 
 import pytest
+from support.administrator import administrator, expire_login, log_in
 from support.runbooks import Terminal, block
 from support.running import eventually, running_cluster
 
@@ -31,9 +32,11 @@ def test_join_token_page_adds_an_unsealed_node(tmp_path: Path) -> None:
         return lines
 
     with running_cluster(1) as london:
-        terminal.add("london", london, london.cluster.nodes[0], london.token)
+        token = log_in(london)
+        terminal.add("london", london, london.cluster.nodes[0], token)
         (tmp_path / "certs").symlink_to(london.cluster.certs_dir)
         terminal.run(f". ./london.env\n{localize('import-ca')}{localize('create')}")
+        expire_login(london, token)
         join, start, unseal = localize("join").splitlines()
         terminal.run(join)
         assert shlex.split(start) == ["holdfastd", "--config", str(node.config_file)]
@@ -49,15 +52,17 @@ def test_join_token_page_adds_an_unsealed_node(tmp_path: Path) -> None:
 
 def test_performance_page_adds_an_audited_secondary(tmp_path: Path) -> None:
     terminal = Terminal(tmp_path)
-    with running_cluster(1) as london, running_cluster(1) as rome:
-        terminal.add("london", london, london.cluster.nodes[0], london.token)
-        terminal.add("rome", rome, rome.cluster.nodes[0], rome.token)
+    with running_cluster(1) as london, running_cluster(1) as rome, administrator(london) as token:
+        terminal.add("london", london, london.cluster.nodes[0], token)
+        terminal.add("rome", rome, rome.cluster.nodes[0], log_in(rome))
         terminal.run(
             'rome() { at rome "$@"; }\n'
             "london audit enable -path=inherited file file_path=stdout\n"
             "london kv put secret/db password=replicated\n"
             "london operator replication enable-primary\n"
-            f"{block('enable', 'performance-replication')}"
+            + block("enable", "performance-replication").replace("enable-secondary", "enable-secondary -confirm=local")
         )
+        terminal.run("! at rome token lookup")
+        terminal.add("rome", rome, rome.cluster.nodes[0], log_in(rome))
         assert "inherited/" in terminal.run("at rome audit list")
         assert terminal.run("at rome kv get -field=password secret/db") == "replicated"

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from support.administrator import log_in
 from support.prerequisites import ROOT
 from support.running import Running, assert_nothing_lost, configure, eventually, running_cluster
 
@@ -129,6 +130,7 @@ def is_closed(connection: ssl.SSLSocket) -> bool:
 @pytest.mark.slow
 def test_both_clusters_replace_their_ca_without_a_restart_or_a_failed_write(tmp_path: Path) -> None:
     with running_cluster(3, install_own_files) as london, running_cluster(1, install_own_files) as paris:
+        london.token = log_in(london)
         replicate(london, paris)
         at_london, at_paris = Operator(london, tmp_path / "london"), Operator(paris, tmp_path / "paris")
         old_certs = at_london.folder / "certs"

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.administrator import log_in
 from support.fork_server import extend_election_timeouts
 from support.partition import partitionable_cluster
 from support.released import source_path
@@ -84,9 +85,10 @@ def test_failover_through_a_follower_with_workers_after_the_audit_receiver_was_l
     ):
         write(london, "sys/audit/socket", type="socket", options={"address": receiver.address, "socket_type": "tcp"})
         write(london, "secret/data/myapp/db", data={"password": "the-only-copy"})
+        token = log_in(london)
         follow(paris, london)
         leader, terminal = eventually(paris.cluster.leader, "paris has a leader"), Terminal(tmp_path)
-        terminal.add("paris", paris, next(node for node in paris.cluster.nodes if node is not leader), london.token)
+        terminal.add("paris", paris, next(node for node in paris.cluster.nodes if node is not leader), token)
         london.cluster.nodes[0].kill()
         receiver.close()
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.administrator import log_in
 from support.running import Running, eventually, running_cluster
 
 from holdfast.client.replication import DR
@@ -29,6 +30,7 @@ class Sites:
 
     def __init__(self, folder: Path, london: Running, paris: Running) -> None:
         self.folder, self.london, self.paris = folder, london, paris
+        london.token = log_in(london)
         self.run("london operator replication enable-primary")
         self.run("london operator replication secondary-token paris | paris operator replication enable-secondary -")
         paris.token = london.token

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.administrator import log_in
 from support.released import install
 from support.running import Running, configured, eventually, running_cluster
 from support.servers.postgres import postgres
@@ -38,7 +39,8 @@ class Terminal:
         self.folder = folder
         for name, running in clusters.items():
             address, ca_file = running.cluster.nodes[0].api_address, running.cluster.ca_file
-            settings = {"ADDR": address, "CACERT": ca_file, "TOKEN": running.token}
+            token = log_in(running) if name == "london" else running.token  # the others are new clusters
+            settings = {"ADDR": address, "CACERT": ca_file, "TOKEN": token}
             (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
             (folder / f"{name}-keys.txt").write_text("\n".join(running.shares) + "\n")
 

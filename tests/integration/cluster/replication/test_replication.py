@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from support.administrator import log_in
 from support.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import errors
@@ -41,7 +42,7 @@ def paste(both: tuple[Running, Running], tmp_path_factory: pytest.TempPathFactor
         settings = {
             "ADDR": running.cluster.nodes[0].api_address,
             "CACERT": running.cluster.ca_file,
-            "TOKEN": running.token,
+            "TOKEN": log_in(running) if name == "london" else running.token,  # paris is a new cluster
         }
         (folder / f"{name}.env").write_text("".join(f"export HOLDFAST_{k}={v}\n" for k, v in settings.items()))
     (folder / "paris-keys.txt").write_text("\n".join(both[1].shares) + "\n")

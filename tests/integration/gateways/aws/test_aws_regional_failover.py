@@ -9,6 +9,7 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
+from support.administrator import expire_login, log_in
 from support.runbooks import Terminal, block
 from support.running import Running, configured, eventually, running_cluster
 
@@ -27,9 +28,17 @@ class Region:
         self.endpoint = f"https://{self.node.api_address}"
         self.aws: Any = None
         terminal.add(cluster_name, running, self.node, running.token)
-        with (terminal.folder / f"{cluster_name}.env").open("a") as file:
-            file.write(f"export AWS_ENDPOINT_URL={self.endpoint} AWS_CA_BUNDLE={running.cluster.ca_file}\n")
+        self._variables = terminal.folder / f"{cluster_name}.env"
+        with self._variables.open("a") as file:
+            file.write(f"export AWS_ENDPOINT_URL_SECRETS_MANAGER={self.endpoint}\n")
+            file.write(f"export AWS_CA_BUNDLE={running.cluster.ca_file}\n")
             file.write(f"export AWS_DEFAULT_REGION={name} AWS_EC2_METADATA_DISABLED=true\n")
+
+    def log_in(self) -> str:
+        token = log_in(self.running)
+        with self._variables.open("a") as file:
+            file.write(f"export HOLDFAST_TOKEN={token}\n")
+        return token
 
     def connect(self, key_file: Path) -> None:
         credentials = {name.lower(): value for name, value in re.findall(r"(\w+)=(\w+)", key_file.read_text())}
@@ -83,8 +92,11 @@ def test_secret_with_key_rotation_and_replica_fails_over_and_back(tmp_path: Path
     ):
         london = Region(terminal, "london", "eu-west-2", first)
         paris = Region(terminal, "paris", "eu-west-3", second)
+        token = london.log_in()
         run("setup")
+        expire_login(first, token)
         for region in (london, paris):
+            eventually(region.log_in, "the administrator logs in")
             region.connect(tmp_path / "access-key.env")
         password = london.wait_for_rotation("initial")
         check_replication(london, paris, password)

@@ -21,6 +21,7 @@ from azure.keyvault.keys import KeyClient
 from azure.keyvault.keys.crypto import CryptographyClient, SignatureAlgorithm
 from azure.keyvault.secrets import SecretClient
 from support import managed_identity
+from support.administrator import administrator
 from support.command import Holdfast
 from support.issuer import issuer
 from support.running import Running, configured, running_cluster
@@ -114,7 +115,7 @@ class Operator:
 @pytest.fixture
 def operator(running: Running, monkeypatch: pytest.MonkeyPatch) -> Iterator[Operator]:
     """An operator whose tenant is a mock. This process has a managed identity in it."""
-    with issuer() as tenant:
+    with issuer() as tenant, administrator(running) as login:
 
         class Identity(managed_identity.Issuer):
             def token(self, audience: str) -> str:
@@ -124,7 +125,8 @@ def operator(running: Running, monkeypatch: pytest.MonkeyPatch) -> Iterator[Oper
         with managed_identity.identity_endpoint(Identity()) as environment:
             for name, value in environment.items():
                 monkeypatch.setenv(name, value)
-            yield Operator(running, {"https://sts.windows.net/TENANT/": tenant.url, "-cidr=10.": "-cidr=127."})
+            placeholders = {"https://sts.windows.net/TENANT/": tenant.url, "-cidr=10.": "-cidr=127."}
+            yield Operator(Running(running.cluster, running.shares, login), placeholders)
 
 
 class Application:
