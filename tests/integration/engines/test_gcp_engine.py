@@ -24,6 +24,8 @@ from holdfast.engines.gcp.records import CONSISTENT_AFTER_S, PROPAGATION_S
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
+pytestmark = pytest.mark.loopback_only
+
 APP = "app@shop.iam.gserviceaccount.com"
 ROLESET = {"project": "shop", "bindings": BINDINGS}
 KEYS = {**ROLESET, "secret_type": "service_account_key"}

@@ -22,6 +22,8 @@ from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
+pytestmark = pytest.mark.loopback_only
+
 APP = "app@shop.iam.gserviceaccount.com"
 MOUNT = "team/sys/mounts/gcp"
 REMOVALS = (MOUNT, "sys/namespaces/team")

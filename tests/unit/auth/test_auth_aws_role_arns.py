@@ -9,6 +9,8 @@ from support.core_node import CoreNode
 from holdfast.auth.aws import AwsMethod
 from holdfast.proto.errors import Unauthenticated
 
+pytestmark = pytest.mark.loopback_only
+
 
 async def test_path_is_cached_until_the_role_is_recreated() -> None:
     node = await CoreNode(methods=[AwsMethod()]).bootstrap()

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
+from support.google_cloud import GoogleCloud, google_cloud
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.azure import AzureMethod
@@ -21,13 +22,15 @@ from holdfast.core.outbound import http_calls
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated, Unavailable
 
+pytestmark = pytest.mark.loopback_only
+
 KEYS = {name: rsa.generate_private_key(65537, 2048) for name in ("cloud", "account")}
 ACCOUNT = "web@shop.iam.gserviceaccount.com"
 TENANT = "11111111-2222-3333-4444-555555555555"
 
 
 class Cloud:
-    """asked: the requested paths. machines: VM details by path, for any caller with a token."""
+    """Azure. asked: the requested paths. machines: VM details by path, for any caller with a token."""
 
     url: str
 
@@ -41,13 +44,12 @@ class Cloud:
             return 200, json.dumps({"issuer": f"https://sts.windows.net/{TENANT}/"}).encode()
         if asked.path == "/token":
             return 200, json.dumps({"access_token": f"for {asked.body.decode()[:10]}"}).encode()
-        if "/keys" not in asked.path and "/certs" not in asked.path and "/jwk/" not in asked.path:
+        if "/keys" not in asked.path:
             found = self.machines.get(asked.path.partition("?")[0])
             assert asked.headers["Authorization"] == "Bearer for grant_type"
             return (404, b"{}") if found is None else (200, json.dumps(found).encode())
-        name = "account" if asked.path.startswith("/service_accounts/") else "cloud"
-        shown = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(KEYS[name].public_key()))
-        return 200, json.dumps({"keys": [{**shown, "kid": name}]}).encode()
+        shown = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(KEYS["cloud"].public_key()))
+        return 200, json.dumps({"keys": [{**shown, "kid": "cloud"}]}).encode()
 
 
 @pytest.fixture
@@ -218,90 +220,93 @@ async def test_azure_metadata_has_confirmed_parameters_after_the_opt_in(cloud: C
     await check_renewal(node, "azure", found, bound_resource_groups="other")
 
 
-async def gcp(cloud: Cloud, **role: Any) -> CoreNode:
+@pytest.fixture
+def google() -> Iterator[GoogleCloud]:
+    with google_cloud() as mock:
+        mock.add_account(ACCOUNT)
+        mock.add_instance("web-1")
+        mock.instances["web-1"]["id"] = "42"
+        yield mock
+
+
+async def gcp(google: GoogleCloud, **role: Any) -> CoreNode:
     node = await CoreNode(methods=[GcpMethod()]).bootstrap()
+    google.clock = lambda: node.time
     await node.ask("update", "sys/auth/gcp", {"type": "gcp"})
-    await node.ask("update", "auth/gcp/config", {"custom_endpoint": {"api": cloud.url}, "iam_alias": "unique_id"})
+    await node.ask(
+        "update", "auth/gcp/config", {"custom_endpoint": {"api": f"{google.url}/www"}, "iam_alias": "unique_id"}
+    )
     await node.ask("update", "auth/gcp/role/web", {"token_policies": "web", **role})
     return node
 
 
-def instance(node: CoreNode, **claims: Any) -> str:
-    about = {"instance_id": "42", "instance_name": "web-1", "project_id": "shop", "zone": "europe-west3-a"}
-    said = {
-        "aud": "http://vault/web",
-        "iss": "https://accounts.google.com",
-        "sub": "1001",
-        "email": ACCOUNT,
-        "email_verified": True,
-        "google": {"compute_engine": about},
-    }
-    return token(node, **{**said, **claims})
+def instance(google: GoogleCloud, /, **claims: Any) -> str:
+    return google.identity_token(ACCOUNT, "http://vault/web", "web-1", **claims)
 
 
-async def test_gce_instance_login(cloud: Cloud) -> None:
-    node = await gcp(cloud, type="gce", bound_projects="shop", bound_regions="europe-west3")
-    found = await login(node, "gcp", instance(node))
+async def test_gce_instance_login(google: GoogleCloud) -> None:
+    node = await gcp(google, type="gce", bound_projects="shop", bound_regions="europe-west3")
+    found = await login(node, "gcp", instance(google))
     assert found["policies"] == ["default", "web"]
     assert found["metadata"]["instance_name"] == "web-1"
-    assert "aud claim matches none" in await refused(node, "gcp", instance(node, aud="http://vault/other-web"))
-    assert "aud claim matches none" in await refused(node, "gcp", instance(node, aud="http://novault/web"))
-    assert "does not identify an instance" in await refused(node, "gcp", instance(node, google=None))
+    assert "aud claim matches none" in await refused(node, "gcp", instance(google, aud="http://vault/other-web"))
+    assert "aud claim matches none" in await refused(node, "gcp", instance(google, aud="http://novault/web"))
+    assert "does not identify an instance" in await refused(node, "gcp", instance(google, google=None))
     assert "self-signed" in await refused(node, "gcp", token(node, "account", iss=ACCOUNT, sub=ACCOUNT))
     await check_renewal(node, "gcp", found, bound_regions="us-east1")
-    assert cloud.asked == ["/oauth2/v3/certs"]
+    assert list(google.calls.elements()) == ["/www/oauth2/v3/certs"]
 
 
 @pytest.mark.vault_mode(False)
-async def test_gce_labels_and_instance_groups_are_looked_up(cloud: Cloud) -> None:
-    node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod,team:web")
-    assert "write credentials" in await refused(node, "gcp", instance(node))
-    pem = KEYS["account"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    key = {"client_email": ACCOUNT, "private_key": pem, "token_uri": f"{cloud.url}/token"}
-    places = {"custom_endpoint": {"api": cloud.url, "compute": cloud.url}}
+async def test_gce_labels_and_instance_groups_are_looked_up(google: GoogleCloud) -> None:
+    node = await gcp(google, type="gce", bound_projects="shop", bound_labels="env:prod,team:web")
+    assert "write credentials" in await refused(node, "gcp", instance(google))
+    places = google.login_config()
+    key = json.loads(places.pop("credentials"))
     for wrong in ({**key, "private_key": "x"}, {"client_email": ACCOUNT}, {**key, "token_uri": "http://192.0.2.1/"}):
         with pytest.raises(InvalidArgument, match="credentials"):
             await node.ask("update", "auth/gcp/config", places | {"credentials": wrong})
     await node.ask("update", "auth/gcp/config", places | {"credentials": json.dumps(key)})
-    assert pem not in repr(await node.ask("read", "auth/gcp/config"))
+    assert "PRIVATE KEY" not in repr(await node.ask("read", "auth/gcp/config"))
     await node.ask("update", "auth/gcp/config", places)  # updating another field does not require them
     with pytest.raises(InvalidArgument, match="credentials is missing"):  # otherwise they could be sent to another host
         await node.ask(
-            "update", "auth/gcp/config", {"custom_endpoint": {"api": cloud.url, "compute": "https://x.test"}}
+            "update", "auth/gcp/config", {"custom_endpoint": {"api": f"{google.url}/www", "compute": "https://x.test"}}
         )
-    place = "/compute/v1/projects/shop/zones/europe-west3-a"
-    here = f"{place}/instances/web-1"
-    assert "does not exist" in await refused(node, "gcp", instance(node))
-    known = {"id": "42", "selfLink": f"https://compute.example.com{here}", "labels": {"env": "prod", "team": "db"}}
-    cloud.machines[here] = known
-    assert "lacks the label team:web" in await refused(node, "gcp", instance(node))
+    signed = instance(google)
+    google.add_instance("web-1", labels={"env": "prod", "team": "db"})
+    assert "does not exist" in await refused(node, "gcp", signed)
+    known = google.instances["web-1"]
+    assert "lacks the label team:web" in await refused(node, "gcp", instance(google))
     known["labels"] = {"env": "prod", "team": "web", "more": ""}
-    await login(node, "gcp", instance(node))
+    await login(node, "gcp", instance(google))
     await node.ask("update", "auth/gcp/role/web", {"bound_instance_groups": "db,front"})
-    assert "bound_instance_groups" in await refused(node, "gcp", instance(node))
-    group = "/compute/v1/projects/shop/regions/europe-west3/instanceGroups/front/listInstances"
-    cloud.machines[group] = {"items": [{"instance": known["selfLink"]}]}
-    found = await login(node, "gcp", instance(node))
+    assert "bound_instance_groups" in await refused(node, "gcp", instance(google))
+    google.instance_groups["europe-west3/front"] = ["web-1"]
+    found = await login(node, "gcp", instance(google))
     await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
     known["labels"] = {}
     with pytest.raises(FailedPrecondition, match="log in again"):
         await node.core.handle(node.request("update", "auth/token/renew-self", token=found["client_token"]))
 
 
-async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(cloud: Cloud) -> None:
-    node = await gcp(cloud, type="iam", bound_service_accounts=ACCOUNT)
+async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(google: GoogleCloud) -> None:
+    node = await gcp(google, type="iam", bound_service_accounts=ACCOUNT)
     own = {"sub": ACCOUNT, "iss": ACCOUNT, "aud": "vault/web"}
-    found = await login(node, "gcp", token(node, "account", **own))
+    found = await login(node, "gcp", google.self_signed_token(ACCOUNT, "vault/web"))
     assert found["metadata"]["service_account_email"] == ACCOUNT
     assert found["metadata"]["project_id"] == "shop"
-    assert "max_jwt_exp" in await refused(node, "gcp", token(node, "account", **own, exp=int(node.time) + 3000))
+    long_lived = google.self_signed_token(ACCOUNT, "vault/web", exp=int(node.time) + 3000)
+    assert "max_jwt_exp" in await refused(node, "gcp", long_lived)
     assert "does not name" in await refused(node, "gcp", token(node, "account", **own | {"sub": "x@y"}))
     assert "names a key" in await refused(node, "gcp", token(node, "cloud", **own))
-    await login(node, "gcp", instance(node))  # as the account of the instance
-    assert "bound_service_accounts" in await refused(node, "gcp", instance(node, email_verified="false"))
-    assert cloud.asked == [f"/service_accounts/v1/jwk/{ACCOUNT}", "/oauth2/v3/certs"], "nobody else's keys"
+    await login(node, "gcp", instance(google))  # as the account of the instance
+    assert "bound_service_accounts" in await refused(node, "gcp", instance(google, email_verified="false"))
+    assert list(google.calls.elements()) == [f"/www/service_accounts/v1/jwk/{ACCOUNT}", "/www/oauth2/v3/certs"], (
+        "nobody else's keys"
+    )
     await node.ask("update", "auth/gcp/role/web", {"allow_gce_inference": False})
-    assert "allow_gce_inference" in await refused(node, "gcp", instance(node))
+    assert "allow_gce_inference" in await refused(node, "gcp", instance(google))
     await check_renewal(node, "gcp", found, bound_service_accounts="other@shop.iam.gserviceaccount.com")
 
 
@@ -314,9 +319,9 @@ async def test_a_service_account_logs_in_with_a_token_that_it_has_signed(cloud: 
         {"type": "iam", "bound_service_accounts": ACCOUNT, "bound_zones": "a"},
     ],
 )
-async def test_invalid_gcp_role_is_rejected(cloud: Cloud, role: dict[str, Any]) -> None:
+async def test_invalid_gcp_role_is_rejected(google: GoogleCloud, role: dict[str, Any]) -> None:
     with pytest.raises(InvalidArgument):
-        await gcp(cloud, **role)
+        await gcp(google, **role)
 
 
 @pytest.mark.vault_mode(False)
@@ -328,65 +333,49 @@ async def test_invalid_gcp_role_is_rejected(cloud: Cloud, role: dict[str, Any]) 
         ("project_id", "bound_projects"),
     ],
 )
-async def test_a_binding_is_enforced_under_its_deprecated_name(cloud: Cloud, old: str, new: str) -> None:
-    node = await gcp(cloud, type="gce", bound_projects="shop")
+async def test_a_binding_is_enforced_under_its_deprecated_name(google: GoogleCloud, old: str, new: str) -> None:
+    node = await gcp(google, type="gce", bound_projects="shop")
     await node.ask("update", "auth/gcp/role/web", {old: "x"})
     assert (await node.ask("read", "auth/gcp/role/web"))[new] == ["x"]
-    await refused(node, "gcp", instance(node))
+    await refused(node, "gcp", instance(google))
     with pytest.raises(InvalidArgument, match="deprecated name"):
         await node.ask("update", "auth/gcp/role/web", {old: "x", new: "y"})
 
 
-async def write_credentials(node: CoreNode, cloud: Cloud, **more: Any) -> None:
-    pem = KEYS["account"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    key = {"client_email": ACCOUNT, "private_key": pem, "token_uri": f"{cloud.url}/token"}
-    endpoints = dict.fromkeys(("compute", "iam", "crm"), cloud.url)
-    await node.ask("update", "auth/gcp/config", {"credentials": key, "custom_endpoint": endpoints, **more})
-
-
 @pytest.mark.vault_mode(False)
-@pytest.mark.parametrize(
-    ("role", "resource"),
-    [
-        ({"type": "gce"}, "/compute/v1/projects/shop/zones/europe-west3-a/instances/web-1"),
-        ({"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"}, "/v1/projects/shop/serviceAccounts/1001"),
-    ],
-)
-async def test_unbound_gcp_role_accepts_only_readable_identities(
-    cloud: Cloud, role: dict[str, str], resource: str
-) -> None:
-    node = await gcp(cloud, **role)
+@pytest.mark.parametrize("role", [{"type": "gce"}, {"type": "iam", "bound_service_accounts": f"*,{ACCOUNT}"}])
+async def test_unbound_gcp_role_accepts_only_readable_identities(google: GoogleCloud, role: dict[str, str]) -> None:
+    node = await gcp(google, **role)
     assert "in any project" in str(await node.ask("read", "sys/diagnostics"))
-    assert "write credentials" in await refused(node, "gcp", instance(node))
-    await write_credentials(node, cloud)
-    await refused(node, "gcp", instance(node))
-    cloud.machines[resource] = {"id": "42"}
-    await login(node, "gcp", instance(node))
+    assert "write credentials" in await refused(node, "gcp", instance(google))
+    await node.ask("update", "auth/gcp/config", google.login_config())
+    google.failing = dict.fromkeys(("compute.instances.get", "iam.projects.serviceAccounts.get"), 404)
+    await refused(node, "gcp", instance(google))
+    google.failing.clear()
+    await login(node, "gcp", instance(google))
 
 
-async def test_gcp_group_aliases_and_alias_metadata(cloud: Cloud) -> None:
-    node = await gcp(cloud, type="gce", bound_projects="shop", add_group_aliases=True)
-    await write_credentials(node, cloud, gce_metadata="zone")
-    cloud.machines["/compute/v1/projects/shop/zones/europe-west3-a/instances/web-1"] = {"id": "42"}
-    cloud.machines["/v1/projects/shop:getAncestry"] = {"ancestor": [{"resourceId": {"type": "folder", "id": "7"}}]}
+async def test_gcp_group_aliases_and_alias_metadata(google: GoogleCloud) -> None:
+    node = await gcp(google, type="gce", bound_projects="shop", add_group_aliases=True)
+    await node.ask("update", "auth/gcp/config", {**google.login_config(), "gce_metadata": "zone"})
     accessor = (await node.ask("read", "sys/auth"))["gcp/"]["accessor"]
     for name in ("folder-7", "folder-8", "project-shop"):
         group = await node.ask("update", "identity/group", {"name": name, "type": "external", "policies": name})
         alias = {"name": name, "mount_accessor": accessor, "canonical_id": group["id"]}
         await node.ask("update", "identity/group-alias", alias)
-    found = await login(node, "gcp", instance(node))
+    found = await login(node, "gcp", instance(google))
     assert found["identity_policies"] == ["folder-7", "project-shop"]
     entity = await node.ask("read", f"identity/entity/id/{found['entity_id']}")
     assert entity["aliases"][0]["metadata"] == {"zone": "europe-west3-a"}
 
 
 @pytest.fixture
-def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
+def outside(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
     """Replace the transport to all but the mock. Returns the host and the Authorization header of each request."""
     requests, send = list[tuple[str, str]](), http_calls.request
 
     def request(method: str, url: str, *, headers: Any, **options: Any) -> http.Response:
-        if url.startswith(cloud.url):
+        if url.startswith("http://127.0.0.1:"):
             return send(method, url, headers=headers, **options)
         requests.append((url.split("/")[2], headers.get("Authorization", "")))
         if "token" in url and method == "POST":  # the token repeats the URL and the grant
@@ -401,13 +390,15 @@ def outside(cloud: Cloud, monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, st
 
 
 @pytest.mark.vault_mode(False)
-async def test_only_vault_mode_uses_the_nodes_google_identity(cloud: Cloud, outside: list[tuple[str, str]]) -> None:
-    node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod")
-    assert "write credentials" in await refused(node, "gcp", instance(node))
+async def test_only_vault_mode_uses_the_nodes_google_identity(
+    google: GoogleCloud, outside: list[tuple[str, str]]
+) -> None:
+    node = await gcp(google, type="gce", bound_projects="shop", bound_labels="env:prod")
+    assert "write credentials" in await refused(node, "gcp", instance(google))
     await node.ask("update", "sys/config/vault-mode", {"enabled": True})
-    await login(node, "gcp", instance(node))
+    await login(node, "gcp", instance(google))
     await node.ask("update", "auth/gcp/config", {"custom_endpoint": {"compute": "https://other.test"}})
-    assert "write credentials" in await refused(node, "gcp", instance(node))
+    assert "write credentials" in await refused(node, "gcp", instance(google))
     assert outside == [("metadata.google.internal", ""), ("compute.googleapis.com", "Bearer node")]
 
 
@@ -428,7 +419,7 @@ def bearer_grant(authorization: str) -> Any:
 
 @pytest.mark.vault_mode(False)
 async def test_google_credentials_file_precedes_the_metadata_service(
-    cloud: Cloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    google: GoogleCloud, outside: list[tuple[str, str]], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     user = {"type": "authorized_user", "client_id": "i", "client_secret": "s", "refresh_token": "r"}
     (tmp_path / "application_default_credentials.json").write_text(json.dumps(user))
@@ -438,12 +429,12 @@ async def test_google_credentials_file_precedes_the_metadata_service(
     key = KEYS["account"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     (tmp_path / "key").write_text(json.dumps({"type": "service_account", "client_email": ACCOUNT, "private_key": key}))
     monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", str(tmp_path / "key"))
-    node = await gcp(cloud, type="gce", bound_projects="shop", bound_labels="env:prod")
-    assert "write credentials" in await refused(node, "gcp", instance(node))
+    node = await gcp(google, type="gce", bound_projects="shop", bound_labels="env:prod")
+    assert "write credentials" in await refused(node, "gcp", instance(google))
     await node.ask("update", "sys/config/vault-mode", {"enabled": True})
-    await login(node, "gcp", instance(node))
+    await login(node, "gcp", instance(google))
     await node.ask("update", "auth/gcp/config", {"custom_endpoint": {"compute": "https://other.test"}})
-    assert "write credentials" in await refused(node, "gcp", instance(node))
+    assert "write credentials" in await refused(node, "gcp", instance(google))
     assert [host for host, _ in outside] == [*["oauth2.googleapis.com"] * 2, "compute.googleapis.com"]
     grant = bearer_grant(outside[-1][1])
     claims = jwt.decode(

@@ -11,6 +11,8 @@ from support.node.attention import attention_items
 from holdfast.auth.gcp import GcpMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated
 
+pytestmark = pytest.mark.loopback_only
+
 OWN = "web@shop.iam.gserviceaccount.com"
 FOREIGN = "web@other.iam.gserviceaccount.com"
 DEFAULT = "1-compute@developer.gserviceaccount.com"

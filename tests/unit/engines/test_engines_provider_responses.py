@@ -15,6 +15,8 @@ from holdfast.engines.aws import AwsEngine
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.proto.errors import FailedPrecondition
 
+pytestmark = pytest.mark.loopback_only
+
 
 @pytest.fixture
 def aws() -> Iterator[AwsCloud]:

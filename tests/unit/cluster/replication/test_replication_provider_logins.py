@@ -14,6 +14,8 @@ from holdfast.auth.common.jwt_keys import FRESH_S
 from holdfast.auth.gcp import GcpMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable
 
+pytestmark = pytest.mark.loopback_only
+
 
 async def lose(primary: ServedCluster, secondary: ServedCluster) -> None:
     await secondary.catch_up(primary)

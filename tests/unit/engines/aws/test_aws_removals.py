@@ -15,6 +15,8 @@ from holdfast.engines.aws.client import AwsClient
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.feature_level import FeatureLevel
 
+pytestmark = pytest.mark.loopback_only
+
 ROLE = {"credential_type": "iam_user", "policy_arns": "arn:aws:iam::aws:policy/ReadOnlyAccess"}
 
 

@@ -17,6 +17,8 @@ from holdfast.engines.gcp.keys import fingerprint
 from holdfast.proto.errors import FailedPrecondition, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
 
+pytestmark = pytest.mark.loopback_only
+
 APP = "app@shop.iam.gserviceaccount.com"
 STATIC = {"service_account_email": APP, "secret_type": "service_account_key"}
 DATASET = "projects/shop/datasets/d"
