@@ -38,6 +38,8 @@ class _Output:
     """The rendering is not to be written yet."""
     extra_paths: set[str] = field(default_factory=set)
     """The files of `writeToFile` in the last successful rendering."""
+    reported: tuple[HoldfastError, bool] | None = None
+    """The last reported error of a secret, and whether the template could still be rendered."""
 
     @property
     def is_pending(self) -> bool:
@@ -215,9 +217,12 @@ class Outputs:
             update.failures.append((output.error, output.retry.failures))
             return
         output.retry.reset()
+        if failure is None or output.is_pending or output.reported == (failure.error, output.error is None):
+            return
+        output.reported = failure.error, output.error is None
         if output.error is not None:
-            update.failures.append((output.error, failure.attempts if failure else 0))
-        elif failure is not None and output.rendering is not None:
+            update.failures.append((output.error, failure.attempts))
+        else:
             message = (
                 f"the template for {output.template.spec.name} uses a secret's last good value, for at most"
                 f" {failure.remaining_s:.0f} s more: {failure.error.message}"

@@ -149,6 +149,13 @@ def test_agent_exits_after_the_retries_of_one_secret(tmp_path: Path) -> None:
     assert (cluster.count("db/none"), (tmp_path / "up").read_text()) == (5, "x")
 
 
+def test_each_failure_is_logged_once(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    cluster = Cluster()
+    agent = cluster.agent(passwords(tmp_path / "a", "none"), template_config={"static_secret_render_interval": "1s"})
+    cluster.run(agent, 60)
+    assert caplog.text.count("failed, will retry") == cluster.count("db/none")
+
+
 def test_slow_request_is_neither_a_failure_nor_a_success(tmp_path: Path, release: threading.Event) -> None:
     cluster = Cluster(**{"db/slow": lambda: release.wait() and lease(90), "db/fast": lease(90)})
     templates = [passwords(tmp_path / name, name, command=f"echo >> {tmp_path}/runs") for name in ("slow", "fast")]
