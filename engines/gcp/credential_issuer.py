@@ -19,6 +19,7 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
+    left_in_place,
 )
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
@@ -26,7 +27,7 @@ from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.engines.gcp import bindings
 from holdfast.engines.gcp.client import GoogleClient
-from holdfast.engines.gcp.key_creation import AccountKey, KeySource
+from holdfast.engines.gcp.key_creation import AccountKey, KeySource, describe_lost_keys
 from holdfast.engines.gcp.keys import (
     JSON_FILE,
     KEY_BITS,
@@ -190,10 +191,13 @@ class CredentialIssuer:
         found = await self._threads.undo(self._google.remove_key, auth, email, public, key_id)
         view.delete(f"{KEY_IDS}/{public}")
         now, consistent_at = context.now.timestamp(), context.issued.timestamp() + CONSISTENT_AFTER_S
-        may_exist = now < consistent_at or not key_id
-        if not found and may_exist and not await _is_former_roleset_account(view, context.path, email):
-            deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=consistent_at)
+        if found or await _is_former_roleset_account(view, context.path, email):
+            return
+        deletion = PendingDeletion(email=email, key=public, key_id=key_id, search_until=consistent_at)
+        if now < consistent_at:
             await schedule_deletion(view, f"key-{public}", deletion, now)
+        elif lost := await describe_lost_keys(self._google, self._threads, auth, view, deletion):
+            await left_in_place.note_in_mount(view, lost)
 
 
 async def import_key(lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:

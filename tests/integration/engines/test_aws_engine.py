@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import engine_node, mount_engine
 from support.node.leases import count_lease_records
@@ -17,6 +18,7 @@ from holdfast.core.plugin.side_effects import LATE_S
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.aws import client as cloud
 from holdfast.proto.errors import FailedPrecondition, Unavailable
+from holdfast.storage.feature_level import FeatureLevel
 
 pytestmark = pytest.mark.slow  # `make test` covers the commands in test_aws_gcp_ldap_rabbitmq_clients.py
 
@@ -185,8 +187,11 @@ async def test_unmount_deletes_the_previous_root_key(aws: MotoServer, root: dict
     assert keys(aws, "engine") == [new_key]
 
 
-async def test_unmount_waits_for_a_revoked_user_that_appears_late(aws: MotoServer, root: dict[str, Any]) -> None:
+async def test_unmount_waits_for_a_revoked_user_that_appears_late_below_level_6(
+    aws: MotoServer, root: dict[str, Any]
+) -> None:
     node = await started(root, web=FULL)
+    await set_level(node, FeatureLevel.V0_6)
     before = users(aws)
     await node.ask("read", "aws/creds/web")
     (user,) = users(aws) - before
