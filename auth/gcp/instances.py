@@ -22,6 +22,8 @@ _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
 COMPUTE_SCOPE = "https://www.googleapis.com/auth/compute.readonly"
 CLOUD_SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 _TOKEN_S = 3600
+_HALTED = ("STOPPED", "SUSPENDED", "TERMINATED")
+"""An instance with such a status cannot be the caller. One that is still stopping can, in a shutdown script."""
 _DOMAIN = ".iam.gserviceaccount.com"
 
 
@@ -88,7 +90,7 @@ class InstanceRef(NamedTuple):
 
 
 def check(compute: str, token: str, presented: InstanceRef, labels: Sequence[str], groups: Sequence[str]) -> None:
-    """Raise LoginRejected unless the instance has all `labels` and, if `groups` is not empty, is in one of them.
+    """Raise LoginRejected unless the instance runs, has all `labels` and, if `groups` is not empty, is in one of them.
 
     compute: the base URL of the API. Raises Forbidden and Unavailable.
     """
@@ -98,6 +100,8 @@ def check(compute: str, token: str, presented: InstanceRef, labels: Sequence[str
     description = _read(f"{project}/zones/{zone}/instances/{name}", token, "compute.instances.get")
     if str(description.get("id", "")) != presented.id:  # the name may have been reused
         raise LoginRejected("the instance does not exist in Google Cloud")
+    if description.get("status") in _HALTED:
+        raise LoginRejected("the instance is stopped or suspended")
     has = {f"{key}:{value}" for key, value in (description.get("labels") or {}).items()}
     if missing := [label for label in labels if label not in has]:
         raise LoginRejected(f"the instance lacks the label {missing[0]} of bound_labels")

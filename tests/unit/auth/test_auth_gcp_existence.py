@@ -85,6 +85,17 @@ async def test_another_instance_of_the_same_name_is_rejected(google: GoogleCloud
     await assert_rejected(node, "gce", token, signed)
 
 
+async def test_instance_is_rejected_while_it_is_stopped(google: GoogleCloud) -> None:
+    node = await configured(google.login_config())
+    signed = sign(node, google, "gce")
+    google.instances["web"]["status"] = "STOPPING"
+    token = await log_in(node, "gce", signed)
+    google.instances["web"]["status"] = "TERMINATED"
+    await assert_rejected(node, "gce", token, signed)
+    google.instances["web"]["status"] = "RUNNING"
+    await renew(node, token)
+
+
 async def test_instance_is_rejected_once_its_bound_account_is_deleted(google: GoogleCloud) -> None:
     node = await configured(google.login_config())
     signed = sign(node, google, "gce")
