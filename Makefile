@@ -30,7 +30,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories compare-cloud-histories mutants-cloud-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -205,6 +205,14 @@ compare-agents: dev ## run random configurations with a broken input under the a
 mutants-agent: SEED =
 mutants-agent: dev ## inject known faults into the agent, and check that random configurations find each (SEED=17 starts there)
 	@PYTHONPATH=tests $(BIN)/python -m mutants.agent_comparison $(SEED)
+
+compare-cloud-histories: SEEDS = 200
+compare-cloud-histories: dev ## run SEEDS=200 random histories of the AWS and GCP plugins against mocks, on Holdfast and on real Vault (SEEDS=17:17 repeats seed 17)
+	@HOLDFAST_HISTORY_SEEDS=$(SEEDS) $(PYTEST) --no-skips tests/integration/differential/test_cloud_histories.py
+
+mutants-cloud-histories: SEED =
+mutants-cloud-histories: dev ## inject known faults of the cloud plugins, and check that compare-cloud-histories finds each from random seeds (SEED=17 starts there)
+	@PYTHONPATH=tests $(BIN)/python -m mutants.cloud_histories $(SEED)
 
 compare-releases: SEEDS = 10
 compare-releases: dev ## compare the build's behavior with the last release's for SEEDS=10 (SEEDS=17:17 AREAS="kv pki" repeats a part; OLDER=0.5.0 NEWER=0.6.0)

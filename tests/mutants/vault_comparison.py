@@ -8,6 +8,7 @@ import os
 import secrets
 import sys
 import tempfile
+from contextlib import nullcontext
 from pathlib import Path
 
 from mutants.catalogue import MUTANTS
@@ -25,9 +26,16 @@ _TESTS = ("--no-skips", "tests/integration/differential/test_histories.py", "-k"
 _NODE_MODULES = "tests/clients/node/node_modules"
 
 
-def is_found(copy: Copy, mutant: Mutant, tests: tuple[str, ...] = _TESTS, *, options: tuple[str, ...] = ()) -> bool:
+def is_found(
+    copy: Copy,
+    mutant: Mutant,
+    tests: tuple[str, ...] = _TESTS,
+    *,
+    options: tuple[str, ...] = (),
+    together_with: Mutant | None = None,
+) -> bool:
     """Run seeds until one fails, and print the result. options: for pytest, with and without the mutant."""
-    with copy.mutated(mutant):
+    with copy.mutated(mutant), copy.mutated(together_with) if together_with else nullcontext():
         test = copy.first_failure((*options, *tests), BASELINE_TIMEOUT_S)
     if not test:
         print(f"{mutant.name}: SURVIVED {SEEDS_MAX} seeds", flush=True)
