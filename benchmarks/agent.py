@@ -77,7 +77,7 @@ def agent(*, templates: int, seconds: float, page_file: Path | None) -> None:
         "|---|---|---|---|",
         f"| resident memory, MiB | under half | {own.resident_mib:.0f} ({share:.0%}) | {baseline.resident_mib:.0f} |",
         f"| the same without mapped files, MiB | | {own.anonymous_mib:.0f} | {baseline.anonymous_mib:.0f} |",
-        f"| from a write to its file: p50; max, ms | under 1,000 | {own.format_delays()} | {baseline.format_delays()} |",
+        f"| a write to its file: p50; max, ms | under 1,000 | {own.format_delays()} | {baseline.format_delays()} |",
     ]
     paragraphs = [
         "## Agent",

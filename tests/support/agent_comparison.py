@@ -114,7 +114,7 @@ class Trial:
 
     def _put(self, name: str, value: str) -> None:
         if name == "kv1":
-            self._write("kv/kv1", value=value)
+            self._write("kv/kv1", value=value, ttl="4s")  # Vault Agent does not poll it at the interval
         else:
             self._write(f"kv-v2/data/{name}", data={"value": value})
 
@@ -125,8 +125,11 @@ class Trial:
 
     def _prepare(self) -> None:
         self._home.mkdir()
-        for engine in ("kv", "kv-v2", "database", "pki"):
+        for engine in ("database", "pki"):
             self._admin.logical.write(f"sys/mounts/{self._name}/{engine}", {"type": engine})
+        for mount, version in (("kv", "1"), ("kv-v2", "2")):
+            settings = {"type": "kv", "options": {"version": version}}
+            self._admin.logical.write(f"sys/mounts/{self._name}/{mount}", settings)
         for name in (*CHANGES_S, BROKEN):
             self._put(name, "old")
         for name, (ttl, max_ttl) in _ROLES.items():
@@ -192,14 +195,19 @@ class Trial:
             case "deleted":
                 self._admin.logical.delete(self._path(BROKEN).replace("/creds/", "/roles/"))
             case "slow":
+                # The engine serializes the statements in one database, so a shared one would slow down all inputs.
+                self._database.sql(f'CREATE DATABASE "{self._name}"')
+                self._repoint(self._database.url.replace("/postgres?", f"/{self._name}?"))
                 statements = ["SELECT pg_sleep(7)", _CREATE]
                 self._write(f"database/roles/{BROKEN}", db_name=BROKEN, creation_statements=statements)
             case fault:
                 if fault == "hanging":
                     silent.listen()
-                url = self._database.url.replace(str(self._database.port), str(silent.getsockname()[1]))
-                config = self._database.config | {"connection_url": url, "verify_connection": False}
-                self._write(f"database/config/{BROKEN}", **config)
+                self._repoint(self._database.url.replace(str(self._database.port), str(silent.getsockname()[1])))
+
+    def _repoint(self, url: str) -> None:
+        config = self._database.config | {"connection_url": url, "verify_connection": False}
+        self._write(f"database/config/{BROKEN}", **config)
 
     def _observe(self) -> None:
         began_s = time.monotonic()
