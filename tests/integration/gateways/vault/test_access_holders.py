@@ -128,7 +128,7 @@ class Site:
         return response
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", params=[3, pytest.param(1000, marks=pytest.mark.exhaustive)])
 def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """Three nodes with some number of secrets, and a proxy of the second node, which is a follower with a worker."""
     with running_cluster(3, lambda cluster: configure(cluster.nodes[1], workers=1)) as running:
@@ -219,9 +219,8 @@ class Holders:
 
 
 @pytest.mark.parametrize(
-    ("site", "change"),
-    [(3, "right to decrypt"), *(pytest.param(1000, change, marks=pytest.mark.exhaustive) for change in CHANGES)],
-    indirect=["site"],
+    "change",
+    [pytest.param(change, marks=() if change == "right to decrypt" else pytest.mark.exhaustive) for change in CHANGES],
 )
 def test_every_holder_agrees_with_a_direct_read(site: Site, change: str) -> None:
     login = site.write("auth/approle/login", {"role_id": "app"})["auth"]
