@@ -413,7 +413,7 @@ async def _write_template(ctx: HandlerContext, view: StorageView) -> Response:
     templates.check_formats(after.pattern, [after.encode_format, *after.decode_formats.values()])
     await alphabet_of(view, after.alphabet)
     users = await safeguards.find_users(view, ctx.path)
-    if not is_forced and (before is None or (users and before.encode_format != after.encode_format)):
+    if not is_forced and users and before is not None and before.encode_format != after.encode_format:
         await safeguards.check_format(ctx, view, after)
     async with safeguards.guard_encodings(ctx, view, users, is_forced=is_forced):
         save(view, ctx.path, after)
@@ -452,7 +452,7 @@ async def _write_transformation(ctx: HandlerContext, view: StorageView) -> Respo
     after = Transformation(type=kind, **sent) if before is None else msgspec.structs.replace(before, **sent)
     if kind != TOKENIZATION:
         template = await template_of(view, after.template)
-        if kind == FPE and not is_forced and (before is None or before.template != after.template):
+        if kind == FPE and not is_forced and before is not None and before.template != after.template:
             await safeguards.check_format(ctx, view, template)
     if len(after.masking_character[:1]) != 1:
         raise InvalidArgument("masking_character must be one character", field="masking_character")

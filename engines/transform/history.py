@@ -16,12 +16,12 @@ from holdfast.engines.transform.records import Encoding, History, Key
 
 async def load_earlier(view: StorageView, name: str, current: Encoding) -> tuple[Encoding, ...]:
     """Return the encodings that a transformation had before it first had `current`."""
-    return tuple(takewhile(lambda encoding: encoding != current, await _load(view, name)))
+    return tuple(takewhile(lambda encoding: encoding != current, await load(view, name)))
 
 
 async def remember(view: StorageView, name: str, encoding: Encoding) -> None:
     """Record that a transformation may have produced values with an encoding."""
-    known = await _load(view, name)
+    known = await load(view, name)
     if encoding not in known:
         save(view, f"history/{name}", History(key_hash=await _hash_key(view, name), encodings=(*known, encoding)))
 
@@ -32,7 +32,8 @@ async def forget(view: StorageView, name: str) -> None:
         view.delete(f"history/{name}")
 
 
-async def _load(view: StorageView, name: str) -> tuple[Encoding, ...]:
+async def load(view: StorageView, name: str) -> tuple[Encoding, ...]:
+    """Return a transformation's recorded encodings, oldest first."""
     history = await find(view, f"history/{name}", History)
     if history is None or history.key_hash != await _hash_key(view, name):
         return ()

@@ -26,7 +26,7 @@ from holdfast.core.plugin.merging import (
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
 from holdfast.engines.transform import history, safeguards, tokens
-from holdfast.engines.transform.records import MASKING, TOKENIZATION, Alphabet, Template, Transformation
+from holdfast.engines.transform.records import MASKING, TOKENIZATION, Alphabet, Encoding, Template, Transformation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition
 
 _FOLDERS = ("transformation/", "key/", "token/", "history/")
@@ -64,6 +64,7 @@ async def _merge(merge: Merge) -> None:
             await _add(merge, merge.name, replace(other, decode_only=True) if is_limited else other, other_key)
     elif other_key == await merge.serving.get(f"key/{merge.name}"):
         await _merge_tokens(merge)
+        await _merge_encodings(merge)
         settings = {name: getattr(other, name) for name in _SETTINGS}
         if other.decode_only is True:
             settings["decode_only"] = True
@@ -74,6 +75,23 @@ async def _merge(merge: Merge) -> None:
             save(merge.serving, path, replace(serving, allowed_roles=()))
     else:
         await _merge_namesake(merge, serving, other, other_key)
+
+
+async def _merge_encodings(merge: Merge) -> None:
+    """Record the other history's encodings of a shared key. They come last, so the serving values still decode."""
+    if not merge.changed.get(f"history/{merge.name}"):
+        return
+    known = await _list_encodings(merge.serving, merge.name)
+    added = [encoding for encoding in await _list_encodings(merge.other, merge.name) if encoding not in known]
+    if added and merge.propose(Step.ADOPT, "its template was changed: repeat that change to decode the later values"):
+        for encoding in (*known, *added):
+            await history.remember(merge.serving, merge.name, encoding)
+
+
+async def _list_encodings(view: StorageView, name: str) -> tuple[Encoding, ...]:
+    recorded = await history.load(view, name)
+    current = await safeguards.find_encoding(view, name)
+    return recorded if current is None else (*recorded, current)
 
 
 async def _merge_namesake(

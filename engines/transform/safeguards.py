@@ -70,13 +70,13 @@ async def guard_encodings(
 
     Raises FailedPrecondition if a value is found to decode differently. `encode` and `decode` find the rarer ones.
     """
-    encodings = {name: await _find_encoding(view, name) for name in users}
+    encodings = {name: await find_encoding(view, name) for name in users}
     yield
     for name, before in encodings.items():
         if is_forced:
             await history.forget(view, name)
             continue
-        after = await _find_encoding(view, name)
+        after = await find_encoding(view, name)
         if after == before:
             continue
         if before is not None:
@@ -97,7 +97,8 @@ async def _check_encoding(ctx: HandlerContext, view: StorageView, name: str, enc
         )
 
 
-async def _find_encoding(view: StorageView, name: str) -> Encoding | None:
+async def find_encoding(view: StorageView, name: str) -> Encoding | None:
+    """Return a transformation's current encoding, or None if a part of it is missing."""
     transformation = await find(view, f"transformation/{name}", Transformation)
     template = None if transformation is None else await find_template(view, transformation.template)
     if template is None:

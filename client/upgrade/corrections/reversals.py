@@ -38,8 +38,8 @@ def find_long_lived_tokens(survey: Survey) -> Findings:
 CORRECTIONS = (
     Correction(
         area="FPE formats",
-        change="An `encode_format` that rearranges values is rejected. An existing one decodes as before, with"
-        " a warning. No format encodes a value that would decode to another",
+        change="An FPE transformation cannot change to an `encode_format` that rearranges values. An existing one"
+        " decodes as before, with a warning. No format encodes a value that would decode to another",
         action="[Repair the transformations](../secrets-engines/transform.md#unsafe-transformations) that `operator"
         " attention` lists after the upgrade",
         reason="safety",

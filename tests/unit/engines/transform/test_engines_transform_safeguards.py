@@ -42,7 +42,7 @@ async def reported(node: CoreNode) -> list[tuple[str, str]]:
         (r"(\d{4})-(\d{4})-\d{4}", r"(\d{4})[- ]?(\d{4})[- ]?\d{4}", "2718-2818-2845"),
         (r"\d{2}(\d{6})\d{4}", r"(?:#|no\. )?[0-9][0-9]([0-9]{6,9})\d{4}", "271828182845"),
         (r"([1-9]\d{3})-(\d{4})", r"([1-9]\d{3})[-/](\d{4,6})", VALUE),
-        (r"([1-4]{1,2})-([5-9]{1,5})", r"([1-4]{1,3})[- ]([5-9]+)", "2-78896"),
+        (r"([1-8]{1,2})-([2-9]{1,5})", r"([1-8]{1,3})[- ]([2-9]+)", "2-78896"),
         (r"(\d+)-\d+", r"^(\d+)-\d+$", "271828-18"),
         (r"id(\d{8})", r"(?i)id(\d{8})", "id27182818"),
         (r"(\d{6})-\d{2}", r"(\d{6})-\d{2}|#\d(\d{7})", "271828-18"),
@@ -182,3 +182,26 @@ async def test_deletion_by_value_removes_a_token_or_warns(convergent: bool, max_
         response = await node.respond("delete", "transform/tokenized/r", {"value": VALUE, **selection})
         assert bool(response.warnings) is is_kept
         assert await node.ask("update", "transform/validate/r", token) == {"valid": is_kept}
+
+
+async def test_new_template_that_reorders_groups_masks_but_does_not_encrypt() -> None:
+    node = await transform_node({"type": "masking", "template": "t"})
+    await node.ask("update", "transform/template/new", {"pattern": PATTERN, "encode_format": "$2-$1"})
+    await node.ask("update", "transform/transformation/x", {"template": "new"})
+    assert await encode(node) == {"value": "****-****"}
+    await node.ask("delete", "transform/transformation/x")
+    settings = {**FPE, "template": "new", "allowed_roles": "r"}
+    await node.ask("update", "transform/transformation/x", settings)
+    assert await reported(node) == [("transform/transformation/x", "irreversible")]
+    with pytest.raises(InvalidArgument, match="another value"):
+        await encode(node)
+
+
+async def test_deleted_template_that_reorders_groups_can_be_written_again() -> None:
+    node = await transform_node()
+    encoded = await encode(node)
+    original = {"pattern": PATTERN, "alphabet": "a", "encode_format": "$2-$1"}
+    await node.ask("update", "transform/template/t", {**original, "force": True})
+    await node.ask("delete", "transform/template/t")
+    await node.ask("update", "transform/template/t", original)
+    assert await node.ask("update", "transform/decode/r", encoded) == {"decoded_value": VALUE}

@@ -178,3 +178,26 @@ async def test_fenced_primary_serves_a_new_identity_with_its_restrictions() -> N
     is_fenced = False
     assert await read(node, token) == 200
     assert await node.ask("list", "identity/entity/id") != entities
+
+
+async def test_follower_of_a_fenced_primary_applies_current_groups_and_disabled_entities() -> None:
+    def check_fence() -> None:
+        if is_fenced:
+            raise Unavailable("fenced")
+
+    is_fenced = False
+    pair = await Pair(methods=lambda: [JwtMethod()], check_fence=check_fence).start()
+    node = await configure(pair.leader)
+    accessor = (await node.ask("read", "sys/auth/jwt"))["accessor"]
+    group = await node.ask("update", "identity/group", {"type": "external", "policies": "web"})
+    alias = {"name": "team", "mount_accessor": accessor, "canonical_id": group["id"]}
+    await node.ask("update", "identity/group-alias", alias)
+    await node.ask("update", ROLE, ISSUER.role(AUDIENCE, ["other"]) | {"user_claim": "app", "groups_claim": "groups"})
+    entity = await node.ask("update", "identity/entity", {"disabled": True})
+    await node.ask("update", "identity/entity-alias", alias | {"name": "disabled", "canonical_id": entity["id"]})
+    assert await read(node, app="member", groups=["team"]) == 200
+    is_fenced = True
+    for app in ("new", "member") * 2:
+        assert await read(pair.follower, app=app, groups=["team"]) == 200
+        assert await read(pair.follower, app=app, groups=[]) == 403
+    assert await read(pair.follower, app="disabled", groups=["team"]) in (401, 403)
