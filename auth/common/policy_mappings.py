@@ -21,6 +21,7 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import root_risks
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find
+from holdfast.core.plugin.replicas import lacks_primary
 from holdfast.proto.errors import InvalidArgument
 
 POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.")}
@@ -66,9 +67,14 @@ async def load(view: StorageView, path: str) -> Entry | None:
 async def load_seen(view: StorageView, name: str) -> Entry | None:
     """Load the groups that a user last had. Returns None if none were recorded or the name is invalid."""
     try:
-        return decoded(Entry, await observations.get(view, f"seen/{name}"))
+        seen = decoded(Entry, await observations.get(view, f"seen/{name}"))
     except InvalidArgument:
         return None
+    replicated = await load(view, f"seen/{name}")
+    if seen is None or replicated is None or seen == replicated or lacks_primary(view):
+        return seen
+    # A login that confirms the replicated groups writes nothing, so either record may be the later one.
+    return Entry(groups=tuple(sorted(set(seen.groups) & set(replicated.groups))))
 
 
 async def save_seen(view: StorageView, name: str, groups: tuple[str, ...]) -> None:

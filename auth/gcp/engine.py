@@ -222,6 +222,9 @@ class GcpMethod:
         try:
             with fallback.if_unreachable():  # an outage must not end tokens
                 await _check_identity(ctx, view, await load_config(view), role, metadata)
+                return login
+            if role.type == "iam" and (project := _own_project(metadata, None)):
+                _check_own_project(role, project)
         except LoginRejected:
             return None
         return login

@@ -9,6 +9,7 @@ local/repointed/<UUID>.<n>   how far this cluster has listed its leases
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -19,6 +20,7 @@ from holdfast.core.leases import store
 from holdfast.core.plugin import StorageView, deleted_connections, left_in_place, records
 from holdfast.core.plugin.deleted_connections import LOCAL_INDEX, SHARED_INDEX, Retention
 from holdfast.core.plugin.names import all_names, paced
+from holdfast.core.plugin.replicas import is_served_elsewhere
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction
@@ -39,7 +41,7 @@ class Repointing(msgspec.Struct, frozen=True, kw_only=True):
     """A change of a connection's address."""
 
     previous: str
-    """The previous server, without credentials."""
+    """The previous server. `save` removes a URL's credentials."""
     account_fields: tuple[tuple[str | int, ...], ...] = (("username",),)
     """The paths in a lease's private data at which the name of its account may be."""
     selector: dict[str, str] = {}
@@ -47,21 +49,22 @@ class Repointing(msgspec.Struct, frozen=True, kw_only=True):
     format: int = FORMAT
 
     async def warn(self, view: StorageView) -> tuple[str, ...]:
-        """Return a warning, unless the connection is known to have no lease in this cluster."""
+        """Return a warning, unless the connection is known to have no lease."""
         if not isinstance(view, View):  # there are no leases outside a node
             return ()
         txn = transaction_of(view)
         leases, after = await txn.unchecked(_read_page(txn, view.prefix.rpartition("/")[2], ""))
         has_lease = any(self.selector.items() <= private.items() for private in leases.values())
-        return (_WARNING,) if has_lease or after else ()
+        return (_WARNING,) if has_lease or after or await is_served_elsewhere(view) else ()
 
     async def save(self, view: StorageView) -> None:
         """Record the change, and list the first leases. Garbage collection lists the others."""
         if isinstance(view, View):
             retention = await deleted_connections.retain_in(view, _FOLDER, self.selector)
             txn = transaction_of(view)
-            records.save(txn, retention.path, self)
-            await _list_page(txn, retention, self, "")
+            change = msgspec.structs.replace(self, previous=re.sub(r"(?<=://)[^/]*@", "", self.previous))
+            records.save(txn, retention.path, change)
+            await _list_page(txn, retention, change, "")
 
 
 class _Progress(msgspec.Struct, frozen=True, kw_only=True):

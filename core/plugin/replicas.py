@@ -27,6 +27,13 @@ async def is_secondary(view: StorageView) -> bool:
     return state is not None and state.following is not None and state.following.mode is Mode.PERFORMANCE
 
 
+async def is_served_elsewhere(view: StorageView) -> bool:
+    """Return whether another cluster may serve the mount too, and so have leases of its own."""
+    if not isinstance(view, View) or view.local() is view or (state := await _load_state(view)) is None:
+        return False
+    return any(secondary.mode is Mode.PERFORMANCE for secondary in state.secondaries) or await is_secondary(view)
+
+
 def lacks_primary(view: StorageView) -> bool:
     """Return whether a write to the mount would fail, because this performance secondary cannot reach its primary."""
     return isinstance(view, View) and view.local() is not view and transaction_of(view).lacks_primary

@@ -135,8 +135,10 @@ def name_servers(url: str) -> str:
     options = re.findall(r"(?:^|[\s?&;])(\w+)\s*=\s*('(?:[^'\\]|\\.)*'|[^\s&;]*)", url)
     parts = sorted(f"{name}={value}" for name, value in options if name in ("host", "hostaddr", "port", "server"))
     if not re.match(r"\s*\w+\s*=", url):
-        location = re.sub(r"^[\w+]+://|(?<=[?&])(user|\w*password)=[^&]*", "", url).rpartition("@")[2]
-        parts.insert(0, re.split("[/?]", location)[0])
+        options_with_at_sign = r"(?<=[?&])(user|\w*password|app\w*name|options|authMechanismProperties)=[^&]*"
+        location = re.sub(rf"(?i)^[\w+]+://|{options_with_at_sign}", "", url).rpartition("@")[2]
+        socket = re.match(r"unix\([^)]*\)", location)
+        parts.insert(0, socket[0] if socket else re.split("[/?]", location)[0])
     return " ".join(parts).strip()
 
 

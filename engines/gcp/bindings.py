@@ -8,6 +8,7 @@ resource "//cloudresourcemanager.googleapis.com/projects/shop" {
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
@@ -19,6 +20,9 @@ from holdfast.engines.gcp.resources import basic_endpoint, policy_endpoint
 from holdfast.proto.errors import InvalidArgument
 
 Bindings = dict[str, list[str]]
+
+_DISK_SNAPSHOT = re.compile(r'(//compute\.googleapis\.com/projects/[^/"]+)/snapshots/')
+"""Requests get `global/` inserted. In a record of 0.6.0, this name stands for the grant that it made in Pub/Sub."""
 
 
 def read(text: str) -> Bindings:
@@ -93,7 +97,7 @@ class BindingsText(Text):
             raise InvalidArgument(f"{name}: {error.located(text).message}", field=name) from None
         except (InvalidArgument, TypeError):
             raise InvalidArgument(f"{name} cannot be parsed", field=name) from None
-        return text
+        return _DISK_SNAPSHOT.sub(r"\1/global/snapshots/", text)
 
 
 def update_policy(policy: Mapping[str, Any], member: str, roles: list[str], *, given: bool) -> dict[str, Any] | None:

@@ -32,6 +32,14 @@ CORRECTIONS = (
         check="the limits of your providers",
     ),
     Correction(
+        area="bindings on disk snapshots",
+        change="Writing a `gcp` binding on `//compute.googleapis.com/projects/P/snapshots/S` needs feature level 6, and"
+        " grants the role in Compute Engine. It used to grant it on the Pub/Sub snapshot with that name",
+        action="Write such bindings again",
+        reason="security",
+        check="the bindings of your rolesets and static accounts",
+    ),
+    Correction(
         area="imported cloud roles",
         change="At feature level 6, a snapshot import sets `vault_matching` on `azure` and `gcp` login roles, and"
         " `vault_session_names` on `aws` roles. Existing roles do not change",

@@ -91,6 +91,8 @@ def _create_key(state: State, call: Call) -> Any:
     options = {"keyAlgorithm": "KEY_ALG_RSA_2048", "privateKeyType": "TYPE_GOOGLE_CREDENTIALS_FILE"} | call.body
     key = rsa.generate_private_key(65537, 1024 if options["keyAlgorithm"] == "KEY_ALG_RSA_1024" else 2048)
     key_id = _add_key(state, email, certificate_pem(key), "GOOGLE_PROVIDED")
+    if state.key_lifetime_s:
+        state.details[key_id]["validBeforeTime"] = state.timestamp(state.key_lifetime_s)
     key_file = {
         "type": "service_account",
         "project_id": state.describe_account(email)["projectId"],

@@ -51,6 +51,8 @@ class State:
     tokens: dict[str, tuple[str, float]] = field(default_factory=dict)
     """The account and the expiry of each access token."""
     allows_upload: bool = True
+    key_lifetime_s: float = 0
+    """Sets validBeforeTime of created keys. Source: the constraint iam.serviceAccountKeyExpiryHours."""
 
     delay_s: float = 0
     """How long a new account or key is not found. Source: vault-plugin-secrets-gcp#237."""

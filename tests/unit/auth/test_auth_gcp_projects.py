@@ -98,3 +98,13 @@ async def test_wider_matching_needs_the_opt_in(cloud: GoogleCloud, bound: str, e
     with pytest.raises(Unauthenticated):
         await log_in(node, cloud.self_signed_token(FOREIGN, AUDIENCE))
     assert not any(FOREIGN in path for path in cloud.calls), "its keys are not fetched"
+
+
+async def test_outage_does_not_renew_a_foreign_account(cloud: GoogleCloud) -> None:
+    node = await configured(cloud, bound_projects="shop,other")
+    own, foreign = [await log_in(node, cloud.identity_token(email, AUDIENCE, "shop")) for email in (OWN, FOREIGN)]
+    await node.ask("update", "auth/gcp/role/web", {"bound_projects": "shop"})
+    cloud.failing["iam.projects.serviceAccounts.get"] = 503
+    await renew(node, own)
+    with pytest.raises(FailedPrecondition, match="log in again"):
+        await renew(node, foreign)

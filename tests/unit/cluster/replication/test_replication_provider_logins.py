@@ -1,17 +1,25 @@
 """A performance secondary without its primary completes logins that store what an identity provider has returned."""
 
 import asyncio
+import json
 
+import jwt
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from jwt.algorithms import RSAAlgorithm
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
 from support.google_cloud import google_cloud
 from support.samples.gcp import ENGINE
 from support.virtual_time import virtual
 
-from holdfast.auth import github
+from holdfast.auth import github, ldap
+from holdfast.auth.azure import AzureMethod
+from holdfast.auth.common import jwt_keys
 from holdfast.auth.common.jwt_keys import FRESH_S
+from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.gcp import GcpMethod
+from holdfast.auth.jwt import JwtMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable
 
 pytestmark = pytest.mark.loopback_only
@@ -29,8 +37,8 @@ async def test_signing_keys_and_lookups_are_stored_locally() -> None:
         async with primary_and_secondary(GcpMethod()) as (primary, secondary):
 
             async def log_in() -> None:
-                jwt = cloud.identity_token(ENGINE, "vault/web")
-                await secondary.auth("auth/gcp/login", {"role": "web", "jwt": jwt}, token="")
+                token = cloud.identity_token(ENGINE, "vault/web")
+                await secondary.auth("auth/gcp/login", {"role": "web", "jwt": token}, token="")
 
             cloud.clock = lambda: secondary.time
             await primary.ask("update", "sys/auth/gcp", {"type": "gcp"})
@@ -69,3 +77,76 @@ async def test_local_groups_apply_until_the_primary_records_others(monkeypatch: 
         await secondary.catch_up(primary)
         with pytest.raises(FailedPrecondition):
             await secondary.auth("auth/token/renew-self", token=token)
+
+
+@pytest.mark.parametrize("method", ["github", "ldap"])
+@virtual
+async def test_group_that_was_gained_during_an_outage_can_be_lost(monkeypatch: pytest.MonkeyPatch, method: str) -> None:
+    groups = ["web"]
+    monkeypatch.setattr(github, "member", lambda *_: github.Member("ada", tuple(groups), 1))
+    monkeypatch.setattr(ldap, "authenticate_user", lambda *_: Person("cn=ada", tuple(groups)))
+    if method == "github":
+        config = {"organization": "acme", "organization_id": 7, "base_url": "http://127.0.0.1:1"}
+        mapping = "auth/m/map/teams/admin", {"value": "admin"}
+        login = "auth/m/login", {"token": "t"}
+    else:
+        config = {"url": "ldaps://127.0.0.1:1", "userdn": "dc=test"}
+        mapping = "auth/m/groups/admin", {"policies": "admin"}
+        login = "auth/m/login/ada", {"password": "p"}
+    async with primary_and_secondary(github.GithubMethod(), ldap.LdapMethod()) as (primary, secondary):
+        await primary.ask("update", "sys/auth/m", {"type": method})
+        await primary.ask("update", "auth/m/config", config)
+        await primary.ask("update", *mapping)
+        await primary.auth(*login, token="")
+        await lose(primary, secondary)
+        groups.append("admin")
+        token = await secondary.token_by(*login, token="")
+        assert "admin" in (await secondary.auth("auth/token/renew-self", token=token))["policies"]
+
+        secondary.reconnect(primary)
+        groups.remove("admin")
+        await primary.auth(*login, token="")  # the primary's record does not change
+        await secondary.catch_up(primary)
+        await asyncio.sleep(10)
+        with pytest.raises(FailedPrecondition):
+            await secondary.auth("auth/token/renew-self", token=token)
+        groups.append("admin")
+        await secondary.auth("auth/token/renew-self", token=await secondary.token_by(*login, token=""))
+
+
+@pytest.mark.parametrize("method", ["jwt", "azure"])
+@virtual
+async def test_key_that_is_withdrawn_during_an_outage_stays_rejected(
+    monkeypatch: pytest.MonkeyPatch, method: str
+) -> None:
+    keys = {name: rsa.generate_private_key(65537, 2048) for name in ("old", "new")}
+    published = "old"
+
+    def fetch_jwks(*_: str) -> str:
+        key = RSAAlgorithm.to_jwk(keys[published].public_key(), as_dict=True)
+        return json.dumps({"keys": [key | {"kid": published}]})
+
+    async def log_in(cluster: ServedCluster, key_id: str) -> None:
+        claims = {"iss": "https://issuer.test/t", "tid": "t", "aud": "app", "sub": "ada", "oid": "ada"}
+        token = jwt.encode(claims | {"exp": int(cluster.time) + 60}, keys[key_id], "RS256", {"kid": key_id})
+        await cluster.auth("auth/m/login", {"role": "web", "jwt": token}, token="")
+
+    monkeypatch.setattr(jwt_keys, "fetch_jwks", fetch_jwks)
+    config, role = {
+        "jwt": ({}, {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "app"}),
+        "azure": ({"tenant_id": "t", "resource": "app"}, {"bound_service_principal_ids": "ada"}),
+    }[method]
+    async with primary_and_secondary(JwtMethod(), AzureMethod()) as (primary, secondary):
+        await primary.ask("update", "sys/auth/m", {"type": method})
+        await primary.ask("update", "auth/m/config", {"jwks_url": "https://127.0.0.1:1", **config})
+        await primary.ask("update", "auth/m/role/web", role)
+        await log_in(primary, "old")
+        await lose(primary, secondary)
+        published = "new"
+        for _ in ("without the primary", "with it"):
+            secondary.time += 600
+            await log_in(secondary, "new")
+            with pytest.raises(Unauthenticated):
+                await log_in(secondary, "old")
+            secondary.reconnect(primary)
+            await asyncio.sleep(10)

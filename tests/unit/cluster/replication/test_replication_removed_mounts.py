@@ -117,7 +117,8 @@ async def test_a_secondary_lists_its_own_leases_of_a_repointed_connection() -> N
         await primary.ask("update", "db/roles/r", {"db_name": "c", "creation_statements": "make {{name}} {{password}}"})
         await secondary.catch_up(primary)
         user = (await secondary.ask("read", "db/creds/r"))["username"]
-        await secondary.ask("update", "db/config/c", {"connection_url": "y"})
+        assert (await primary.respond("update", "db/config/c", {"connection_url": "y"})).warnings
+        await secondary.catch_up(primary)
         await secondary.ask("read", "db/creds/r")
         for cluster in (primary, secondary):
             await run_due_work(housekeeper(cluster))

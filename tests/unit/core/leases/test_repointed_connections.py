@@ -66,7 +66,7 @@ _KUBERNETES = {
 }
 _RABBITMQ = {
     "config/connection": {
-        "connection_uri": "https://first.test",
+        "connection_uri": "https://admin:s3cret@first.test",
         "username": "admin",
         "password": "p",
         "verify_connection": "false",
@@ -93,6 +93,7 @@ async def test_other_engines_list_their_accounts(engine, server, writes, operati
     (item,) = await list_left(node)
     assert account in item["object"]
     assert "first.test" in item["object"]
+    assert "s3cret" not in item["object"]
 
 
 @pytest.mark.parametrize(
@@ -105,6 +106,9 @@ async def test_other_engines_list_their_accounts(engine, server, writes, operati
         ("port=1 host=db password='s3 host=cret'", "host=db port=1"),
         ("ada:s3c/r?et@tcp(db:3306)/?tls=true", "tcp(db:3306)"),
         ("mongodb+srv://{{username}}:{{password}}@db/admin", "db"),
+        ("mongodb://ada:s3cret@db:1/?ssl=true&appName=@shop@", "db:1"),
+        ("mongodb://db/?tlsCertificateKeyFilePassword=s3@cret", "db"),
+        ("ada:s3cret@unix(/run/first.sock)/shop", "unix(/run/first.sock)"),
         ("cache:6379", "cache:6379"),
     ],
 )

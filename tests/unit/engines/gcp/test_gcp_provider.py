@@ -125,3 +125,21 @@ async def test_rejected_root_key_has_googles_reason(cloud: GoogleCloud) -> None:
     cloud.accounts[ENGINE].clear()
     with pytest.raises(FailedPrecondition, match="invalid_grant: Invalid JWT Signature"):
         await node.ask("read", "gcp/static-account/app/key")
+
+
+async def test_lease_ends_when_google_expires_its_key(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
+    cloud.allows_upload = False
+    cloud.key_lifetime_s = 3600
+    lease = await node.respond("update", "gcp/static-account/app/key", {"ttl": "8h"})
+    renewed = await node.respond("update", "sys/leases/renew", {"lease_id": lease.lease_id, "increment": "8h"})
+    assert lease.lease_duration_s == renewed.lease_duration_s == 3600
+
+
+async def test_disk_snapshot_is_not_taken_for_one_of_pubsub(cloud: GoogleCloud) -> None:
+    node = await started(cloud)
+    await bind(node, "roles/viewer", "//compute.googleapis.com/projects/shop/snapshots/s")
+    assert cloud.calls["compute.snapshots.setIamPolicy"] == 1
+    await node.ask("delete", "gcp/static-account/app")
+    await run_removals(node)
+    assert cloud.grants() == set()
