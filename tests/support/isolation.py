@@ -95,7 +95,7 @@ def _namespace_command() -> list[str]:
 
 
 def _run_file(item: pytest.Item, namespace: list[str]) -> Generator[pytest.TestReport, None, None]:
-    """Yield the reports of the marked tests in an item's file. Once the pipe is closed, the next report ends the run."""
+    """Yield the reports of the marked tests in an item's file. Closing the pipe ends the run at its next report."""
     config = item.config
     tests = [test.nodeid for test in item.session.items if test.path == item.path and test.get_closest_marker(_MARKER)]
     reader, writer = os.pipe()

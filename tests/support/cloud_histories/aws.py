@@ -4,7 +4,7 @@ import json
 import re
 
 from support.aws_cloud import ACCOUNT, ENGINE_USER, AwsCloud
-from support.cloud_histories.history import History, Steps
+from support.cloud_histories.history import History, Steps, check_root_keys
 from support.samples.aws import POLICY
 
 _POLICIES = [f"arn:aws:iam::aws:policy/{name}" for name in ("ReadOnlyAccess", "SecurityAudit", "Billing")]
@@ -53,9 +53,7 @@ class _AwsHistory(History):
         return _without_random_parts(f"{user.arn} {user.tags} {attachments}")
 
     def check_cloud(self, reports: str) -> None:
-        keys = self.cloud.users[ENGINE_USER].attachments["keys"]
-        assert keys, "the mount's own key was deleted"
-        assert len(keys) == 1 or all(key in reports for key in keys), "a replaced root key was left"
+        check_root_keys(self.cloud.users[ENGINE_USER].attachments["keys"], reports)
 
 
 def _without_random_parts(text: str) -> str:

@@ -4,7 +4,7 @@ import base64
 import json
 import re
 
-from support.cloud_histories.history import History, Steps
+from support.cloud_histories.history import History, Steps, check_root_keys
 from support.google_cloud import GoogleCloud
 from support.samples.gcp import ENGINE
 
@@ -62,9 +62,7 @@ class _GoogleHistory(History):
         return member.startswith("user:") or member.removeprefix("serviceAccount:") in self.cloud.accounts
 
     def check_cloud(self, reports: str) -> None:
-        keys = self.cloud.accounts[ENGINE]
-        assert keys, "the mount's own key was deleted"
-        assert len(keys) == 1 or all(key in reports for key in keys), "a replaced root key was left"
+        check_root_keys(self.cloud.accounts[ENGINE], reports)
 
 
 class GcpEngineHistory(_GoogleHistory):
@@ -198,6 +196,9 @@ class GcpEngineHistory(_GoogleHistory):
         assert self._foreign_grants <= self.cloud.grants(), "another owner's grant was revoked"
         left = {email for email, keys in self.cloud.accounts.items() if keys or email not in foreign} - {ENGINE}
         granted = {re.sub(r".*:|\?.*", "", member) for _, _, member in self.cloud.grants() - self._foreign_grants}
+        # A key whose response was lost cannot be told from another owner's, so it is only reported.
+        lost = "".join(re.findall(r"the key ([\w ]+) of \S+ which an interrupted request", reports))
+        left -= {email for email in foreign if all(key in lost for key in self.cloud.accounts[email])}
         deleted = (left | granted) & self.cloud.accounts.keys() - self._retained
         assert not deleted, f"deleted in the mount, but not in the cloud: {deleted}"
         unreported = [email for email in left | granted if email not in reports]

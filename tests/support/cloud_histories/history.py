@@ -7,7 +7,7 @@ objects behind, or for which it would need real minutes.
 
 import random
 from abc import ABC, abstractmethod
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any, ClassVar
 
 from support.cloud_histories.product import Product, Reply
@@ -16,6 +16,13 @@ Steps = Mapping[Callable[[], Awaitable[object]], int]
 """Each step with its weight."""
 
 _STEPS = 14
+
+
+def check_root_keys(keys: Collection[str], reports: str) -> None:
+    """If the response with a new key was lost, its ID is unknown, and the obligations list the rotation instead."""
+    assert keys, "the mount's own key was deleted"
+    lost = reports.count("'object': 'the key that an unfinished rotate-root")
+    assert len(keys) == 1 or sum(key not in reports for key in keys) <= lost, "a root key was left without a report"
 
 
 class History(ABC):

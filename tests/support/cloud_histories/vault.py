@@ -27,7 +27,7 @@ _HOSTS = [f"{service}.googleapis.com" for service in _SERVICES.split()]
 
 
 class Vault:
-    """Implements `Product`. Its GCP engine has no setting for endpoints, so a proxy leads Google's names to the mock."""
+    """Implements `Product`. Its GCP engine has no endpoint setting, so a proxy leads Google's names to the mock."""
 
     name = "Vault"
     server: VaultServer
