@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from holdfast.core.leases import store
 from holdfast.core.leases.deletions import DeletionQueue, describe_in_use, find_deletions, find_queues
-from holdfast.core.leases.obligations import find_kept, obligation_id
+from holdfast.core.leases.obligations import find_kept, namespace_path, obligation_id
 from holdfast.core.mounts.table import Kind, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
@@ -95,8 +95,9 @@ async def _list_kept(leases: StorageView, uuid: str) -> AsyncIterator[_Item]:
 async def _list_left_in_place(txn: Transaction) -> AsyncIterator[_Item]:
     async for name in scan(txn, left_in_place.PREFIX):
         if (left := await records.find(txn, f"{left_in_place.PREFIX}/{name}", LeftInPlace)) is not None:
+            mount = await namespace_path(txn, left.namespace) + left.mount
             for description in left.objects:
-                yield _to_item(name, left.mount, description, "left_in_place")
+                yield _to_item(name, mount, description, "left_in_place")
 
 
 def _to_item(item_id: str, mount: str, description: str, state: str) -> _Item:
@@ -104,8 +105,9 @@ def _to_item(item_id: str, mount: str, description: str, state: str) -> _Item:
 
 
 async def _dismiss(ctx: HandlerContext, txn: StorageView) -> Response:
+    assert isinstance(txn, Transaction)
     path = f"{left_in_place.PREFIX}/{ctx.fields['id']}"
     left = await records.find(txn, path, LeftInPlace)
-    if left is not None and left.mount.startswith(ctx.scope.path):
+    if left is not None and (await namespace_path(txn, left.namespace) + left.mount).startswith(ctx.scope.path):
         txn.delete(path)
     return Response()

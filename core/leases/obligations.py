@@ -17,7 +17,8 @@ import msgspec
 from holdfast.core.leases import store, tombstones
 from holdfast.core.leases.entries import OBLIGATION_TYPE, LeaseEntry, LeaseState
 from holdfast.core.leases.store import LEASES_PREFIX
-from holdfast.core.mounts.scope import ROOT
+from holdfast.core.mounts.scope import ROOT, scope_of_local
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, StorageView, left_in_place
 from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.hooks import Hooks, hooks_by_type
@@ -83,7 +84,12 @@ async def keep_all(txn: Transaction, prefix: str) -> bool:
 async def _former_path(txn: Transaction, prefix: str) -> str:
     for tombstone in await tombstones.load_all(txn, [prefix]):
         return tombstone.path
-    return await left_in_place.find_mount_path(txn, prefix)
+    return await namespace_path(txn, scope_of_local(prefix).uuid) + prefix.rpartition("/")[2] + "/"
+
+
+async def namespace_path(txn: Transaction, uuid: str) -> str:
+    """Return the path of a namespace. A deleted one is named by its UUID."""
+    return next((scope.path for scope in (await stored_namespaces(txn)).scopes() if scope.uuid == uuid), f"{uuid}/")
 
 
 async def hand_over(txn: Transaction, prefix: str, mount_path: str, name: str) -> bool:

@@ -108,7 +108,7 @@ async def _list_page(txn: Transaction, retention: Retention, change: Repointing,
         if retention.is_needed_by(private) and (account := _find_account(change, private))
     ]
     mount_prefix = retention.path.rsplit("/", 2)[0]
-    left_in_place.note(txn, await txn.unchecked(left_in_place.find_mount_path(txn, mount_prefix)), objects)
+    await left_in_place.note_by_prefix(txn, mount_prefix, objects)
     records.save(txn, f"{_PROGRESS}/{retention.mount}.{retention.number}", _Progress(after=after))
 
 
