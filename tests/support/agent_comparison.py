@@ -173,6 +173,7 @@ class Trial:
             "HOME": str(self._home),
             "PATH": os.environ["PATH"],
             "CHECKPOINT_DISABLE": "1",
+            "PYTHONPATH": os.environ.get("PYTHONPATH", ""),  # selects the copy that has a mutant
             "VAULT_ADDR": f"https://{self._running.cluster.addresses[0]}",
             "VAULT_CACERT": str(self._running.cluster.ca_file.resolve()),
             "HOLDFAST_TOKEN": token,
@@ -195,7 +196,7 @@ class Trial:
             case "deleted":
                 self._admin.logical.delete(self._path(BROKEN).replace("/creds/", "/roles/"))
             case "slow":
-                # The engine serializes the statements in one database, so a shared one would slow down all inputs.
+                # In a shared database, the slow statement would also delay the renewals of the other inputs.
                 self._database.sql(f'CREATE DATABASE "{self._name}"')
                 self._repoint(self._database.url.replace("/postgres?", f"/{self._name}?"))
                 statements = ["SELECT pg_sleep(7)", _CREATE]
