@@ -184,7 +184,7 @@ class Key(Record, frozen=True, kw_only=True):
     private: bytes
     type: str
     enabled: bool | msgspec.UnsetType = msgspec.UNSET
-    """False rejects new issuers and CSRs. Existing issuers follow their `usage`, so that they can still sign CRLs."""
+    """False rejects new certificates, issuers and CSRs. Its issuers still sign CRLs and OCSP responses."""
 
     def check_enabled(self, key_id: str) -> None:
         """Raise FailedPrecondition if the key is disabled."""
@@ -296,6 +296,8 @@ async def resolve_issuer(view: StorageView, reference: str, usage: str = "") -> 
         )
     if usage == "issuing-certificates" and issuer.revoked:
         raise InvalidArgument("the issuer was revoked", field="issuer_ref")
+    if usage == "issuing-certificates" and issuer.key_id and (key := await find(view, f"keys/{issuer.key_id}", Key)):
+        key.check_enabled(issuer.key_id)
     return issuer_id, issuer
 
 

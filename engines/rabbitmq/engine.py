@@ -33,7 +33,6 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.declared import updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
-from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
@@ -43,7 +42,7 @@ from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.probes import Probe
-from holdfast.core.plugin.records import decoded, find, save
+from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -139,14 +138,6 @@ class RabbitmqEngine:
     help = "Dynamic RabbitMQ credentials, compatible with Vault's RabbitMQ engine."
     presentation = EnginePresentation(response_fields=(*unmasked("username"), *masked("password")))
     external_state = ExternalState(find_server=_find_server)
-    merge_rules = (
-        EmbeddedSecrets[Connection](
-            folder=CONNECTION,
-            api_folder=CONNECTION,
-            decode=lambda record: decoded(Connection, record),
-            differ=lambda serving, other: serving.password != other.password,
-        ).to_rule(),
-    )
     attention = (check_trusted(CONNECTION, Connection, lambda stored: stored.certificate, "config/connection"),)
     sole_routes = ("config/connection", "config/lease", "creds/{name}", "roles", "roles/{name}")
     imported_lease_fields: Mapping[str, Field] = {"username": Text("The name of the dynamic user.", required=True)}

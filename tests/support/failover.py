@@ -9,6 +9,9 @@ from support.core_node import CoreNode
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.aws.engine import AwsMethod
+from holdfast.auth.azure.engine import AzureMethod
+from holdfast.auth.gcp.engine import GcpMethod
+from holdfast.auth.ldap import LdapMethod
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.deletions import Deletion
 from holdfast.cluster.replication.epochs import Fork
@@ -32,6 +35,10 @@ def create_engines() -> list[Any]:
     return [TransitEngine(), PkiEngine(), TransformEngine(), SshEngine(), TotpEngine()]
 
 
+def create_methods() -> list[Any]:
+    return [AwsMethod(), AzureMethod(), GcpMethod(), LdapMethod()]
+
+
 class Failover:
     """An old primary, `london`, and the cluster that `promote` creates from its state, `paris`."""
 
@@ -39,12 +46,16 @@ class Failover:
         self.london = london
         self.keyring = london.barrier.keyring.wrap(ROOT_KEY)
         self.paris = CoreNode(
-            keyring=Keyring.unwrap(self.keyring, ROOT_KEY), engines=[*create_engines(), *engines], methods=[AwsMethod()]
+            keyring=Keyring.unwrap(self.keyring, ROOT_KEY),
+            engines=[*create_engines(), *engines],
+            methods=create_methods(),
         )
 
     @classmethod
     async def start(cls, *engines: Any) -> Failover:
-        return cls(await CoreNode(engines=[*create_engines(), *engines], methods=[AwsMethod()]).bootstrap(), *engines)
+        return cls(
+            await CoreNode(engines=[*create_engines(), *engines], methods=create_methods()).bootstrap(), *engines
+        )
 
     async def promote(self, *, without: tuple[bytes, ...] = ()) -> None:
         """Every record of paris gets a later revision, as after the re-encryption that follows a promotion."""
@@ -83,7 +94,8 @@ class Failover:
             now=self.paris.runtime.now,
             random_bytes=secrets.token_bytes,
             plugins=Declarations(
-                {engine.type: engine for engine in self.paris.engines}, {"approle": ApproleMethod(), "aws": AwsMethod()}
+                {engine.type: engine for engine in self.paris.engines},
+                {method.type: method for method in (ApproleMethod(), *create_methods())},
             ),
         )
 

@@ -15,7 +15,7 @@ CORRECTIONS = (
     Correction(
         area="unsent root credentials",
         change="`unsent apply -force` keeps the new primary's root password or cloud key if the unsent one differs,"
-        " and lists that connection as blocked",
+        " and lists that connection as blocked, unless only the unsent database or LDAP password logs in",
         action="If the primary's does not work, run `unsent apply -force PATH/use-unsent`",
         reason="safety",
         check="your failover procedure",

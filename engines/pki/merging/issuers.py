@@ -105,8 +105,7 @@ async def _merge_key(merge: Merge, index: Index, other: Index, key_id: str) -> I
     if not merge.is_deleted(merge.name):
         return replace(index, keys=_renamed(merge, index.keys, key_id, other.keys.get(key_id, index.keys[key_id])))
     if merge.context.after_restore:
-        if await _disable_key(merge, "the key was deleted"):
-            await _stop_issuers(merge, index, key_id)
+        await _disable_key(merge, "the key was deleted")
     elif any(entry.key_id == key_id for entry in index.issuers.values()):
         merge.propose(Step.MANUAL, "it was deleted, but an issuer of the primary uses it")
     elif merge.propose(Step.RETIRE, "the key was deleted"):
@@ -115,19 +114,10 @@ async def _merge_key(merge: Merge, index: Index, other: Index, key_id: str) -> I
     return index
 
 
-async def _disable_key(merge: Merge, detail: str) -> bool:
+async def _disable_key(merge: Merge, detail: str) -> None:
     key = await records.find(merge.serving, merge.name, Key)
-    if key is None or key.enabled is False or not merge.propose(Step.RETIRE, detail):
-        return False
-    records.save(merge.serving, merge.name, replace(key, enabled=False))
-    return True
-
-
-async def _stop_issuers(merge: Merge, index: Index, key_id: str) -> None:
-    """Also covers those that were created since the restore."""
-    async for issuer_id, entry in paced(index.issuers.items()):
-        if entry.key_id == key_id and (issuer := await records.find(merge.serving, _ISSUERS + issuer_id, Issuer)):
-            records.save(merge.serving, _ISSUERS + issuer_id, _not_issuing(issuer))
+    if key is not None and key.enabled is not False and merge.propose(Step.RETIRE, detail):
+        records.save(merge.serving, merge.name, replace(key, enabled=False))
 
 
 def _add_key(merge: Merge, index: Index, other: Index, key_id: str) -> Index:

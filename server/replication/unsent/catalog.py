@@ -19,6 +19,7 @@ from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PAT
 from holdfast.core.plugin.merging import MergeContext
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.restore.records import Declarations, MountRef
+from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
 from holdfast.core.tokens import store as tokens
 from holdfast.engines.kv.deadlines import DEADLINES
@@ -191,7 +192,8 @@ class Catalog:
         hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
         rules = list(hooks.merge_rules)
         if not self._is_kv(name):
-            rules += [keep_later_passwords(one) for one in hooks.external_state.rotated]
+            tenant = Tenant(scope.path, mount_path.removeprefix(scope.path))
+            rules += [keep_later_passwords(one, uuid, tenant) for one in hooks.external_state.rotated]
         merged = MergedArea(self._retained, area, paths, rules, self._context)
         yield self._change(mount_path, "engine", partial(self._plan_engine, scope, uuid, merged.plan_other_records))
         async for rule, changed in merged.split(txn):

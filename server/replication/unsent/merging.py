@@ -19,6 +19,7 @@ from holdfast.core.plugin.external_state import RotatedRecords
 from holdfast.core.plugin.merging import COMPARED, ChangedObject, Merge, MergeContext, MergeRule, Records, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
+from holdfast.core.shares.queue import Tenant
 from holdfast.server.replication.unsent.change import Plan, plan_records
 from holdfast.server.replication.unsent.retained import Retained
 from holdfast.server.replication.unsent.root_credentials import RootCredentials
@@ -35,10 +36,10 @@ async def _report(problem: str, merge: Merge) -> None:
     merge.propose(Step.MANUAL, problem)
 
 
-def keep_later_passwords(declared: RotatedRecords[Any]) -> MergeRule:
+def keep_later_passwords(declared: RotatedRecords[Any], mount_uuid: str, tenant: Tenant) -> MergeRule:
     """Return the rule that keeps a password which the primary may have set after the unsent one."""
     if declared.served is None and declared.rotate is None:  # a rotation may need the current password
-        return RootCredentials(declared).rule
+        return RootCredentials(declared, mount_uuid, tenant).rule
 
     def is_later(serving: Any, other: Any) -> bool:
         differs = declared.password(serving) != declared.password(other)

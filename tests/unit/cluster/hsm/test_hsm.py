@@ -140,6 +140,20 @@ async def test_generated_keys_never_leave_hsm(softhsm: SoftHsm, make: Any) -> No
         assert softhsm.locked_keys("holdfast-") == []
 
 
+async def test_purge_removes_every_object_of_every_version(softhsm: SoftHsm, make: Any) -> None:
+    directory = Path(softhsm.environment["SOFTHSM2_CONF"]).parent
+    before = set(directory.rglob("*.object"))
+    async with make() as hsm:
+        node = await mounted(hsm)
+        for _ in range(3):
+            await node.ask("update", "transit/versions/k", {"type": "ecdsa-p256", "hsm": True})
+        assert len(set(directory.rglob("*.object")) - before) == 6, "each version has a key and an HMAC secret"
+        await node.ask("delete", "transit/versions/k")
+        await node.ask("delete", "transit/deleted/k")
+        await node.work()
+    assert set(directory.rglob("*.object")) == before
+
+
 async def test_imported_keys_never_leave_hsm(softhsm: SoftHsm, make: Any) -> None:
     async with make() as hsm:
         node = await mounted(hsm)

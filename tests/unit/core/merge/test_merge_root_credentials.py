@@ -3,13 +3,18 @@
 from typing import Any
 
 import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.failover import Failover
 from support.samples.database import FakeDriver
+from support.samples.gcp import credentials
 
 from holdfast.core.plugin.side_effects import NothingDone
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections
+from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.ldap import LdapEngine
 from holdfast.engines.rabbitmq import RabbitmqEngine
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 
@@ -72,6 +77,25 @@ async def test_unsent_password_is_chosen_and_no_choice_undoes_its_next_rotation(
     assert await sites.listed() == {}
 
 
+@pytest.mark.parametrize("path", ["", "database"])
+async def test_force_takes_the_password_that_only_the_old_primary_rotated(path: str) -> None:
+    sites = await start()
+    await sites.london.ask("update", ROTATE)
+    await sites.unsent.apply(path)
+    assert not await logs_in(sites)
+    assert not (await sites.unsent.apply(path, force=True)).skipped
+    assert await logs_in(sites)
+    assert await sites.listed() == {}
+
+
+async def test_force_changes_nothing_if_neither_password_works() -> None:
+    sites = await start()
+    for site, password in ((sites.london, "london"), (sites.paris, "paris")):
+        await site.ask("update", CONNECTION, {"password": password, "verify_connection": False})
+    await sites.unsent.apply(force=True)
+    assert await sites.listed() == {CONNECTION: "write blocked"}
+
+
 async def test_settings_with_the_same_password_are_forced() -> None:
     sites = await start()
     await sites.london.ask("update", CONNECTION, {"allowed_roles": "*"})
@@ -84,19 +108,64 @@ async def test_settings_with_the_same_password_are_forced() -> None:
     [
         ("mounts/aws", "aws/config/root", "access_key", {"secret_key": "secret"}),
         ("auth/aws", "auth/aws/config/client", "access_key", {"secret_key": "secret"}),
-        (
-            "mounts/rabbitmq",
-            "rabbitmq/config/connection",
-            "password",
-            {"connection_uri": "https://127.0.0.1:1", "username": "root", "verify_connection": False},
-        ),
     ],
 )
 async def test_mounts_own_credential_is_not_forced(mount: str, path: str, field: str, settings: dict[str, Any]) -> None:
-    sites = await Failover.start(AwsEngine(), RabbitmqEngine())
+    sites = await Failover.start(AwsEngine())
     await sites.london.ask("update", f"sys/{mount}", {"type": mount.partition("/")[2]})
     await sites.promote()
     await sites.london.ask("update", path, {field: "LONDON", **settings})
     await sites.paris.ask("update", path, {field: "PARIS", **settings})
     await sites.unsent.apply(force=True)
+    assert await sites.listed() == {path: "write blocked"}
+
+
+async def test_password_that_holdfast_cannot_rotate_is_forced_like_any_setting() -> None:
+    sites = await Failover.start(RabbitmqEngine())
+    path = "rabbitmq/config/connection"
+    settings = {"connection_uri": "https://127.0.0.1:1", "username": "root", "verify_connection": False}
+    await sites.london.ask("update", "sys/mounts/rabbitmq", {"type": "rabbitmq"})
+    await sites.london.ask("update", path, {"password": "first", **settings})
+    await sites.promote()
+    await sites.london.ask("update", path, {"password": "second", **settings})
+    assert await sites.listed() == {"rabbitmq/": "write conflict"}
+    await sites.unsent.apply(force=True)
+    assert await sites.listed() == {}
+
+
+def ldap_login(name: str) -> dict[str, Any]:
+    return {"url": "ldaps://127.0.0.1:1", "binddn": "cn=root", "bindpass": name, "userdn": "dc=example"}
+
+
+def azure_login(name: str) -> dict[str, Any]:
+    return {"tenant_id": "tenant", "resource": "https://127.0.0.1:1", "client_id": "client", "client_secret": name}
+
+
+def google_login(name: str) -> dict[str, Any]:
+    key = rsa.generate_private_key(65537, 2048).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return {"credentials": credentials(token_uri="https://127.0.0.1:1", private_key_id=name, private_key=key.decode())}
+
+
+@pytest.mark.parametrize(
+    ("mount", "login"),
+    [
+        ("mounts/ldap", ldap_login),
+        ("auth/ldap", ldap_login),
+        ("mounts/gcp", google_login),
+        ("auth/gcp", google_login),
+        ("auth/azure", azure_login),
+    ],
+)
+async def test_untested_credential_needs_a_choice_that_can_be_undone(mount: str, login: Any) -> None:
+    sites = await Failover.start(LdapEngine(), GcpEngine())
+    path = f"{mount.removeprefix('mounts/')}/config"
+    await sites.london.ask("update", f"sys/{mount}", {"type": mount.partition("/")[2]})
+    await sites.promote()
+    await sites.london.ask("update", path, login("london"))
+    await sites.paris.ask("update", path, login("paris"))
+    await sites.unsent.apply(force=True)
+    assert await sites.listed() == {path: "write blocked"}
+    await sites.unsent.apply(f"{path}/use-unsent", force=True)
+    assert await sites.listed() == {}
+    await sites.unsent.apply(f"{path}/use-primary", force=True)
     assert await sites.listed() == {path: "write blocked"}

@@ -109,6 +109,30 @@ async def test_revived_and_adopted_pki_keys_get_an_issuer_only_once_enabled(site
 
 
 @on_one_node
+async def test_issuer_of_a_disabled_pki_key_signs_no_certificate_but_still_revokes(site: Site) -> None:
+    await site.write("sys/mounts/pki", type="pki")
+    root = await site.write("pki/root/generate/internal", key_name="k", key_type="ec", common_name="ca", ttl="9h")
+    await site.write("pki/roles/r", allow_any_name=True, key_type="ec", ttl="1h")
+    csr = (await site.write("pki/intermediate/generate/internal", key_type="ec", common_name="web"))["csr"]
+    leaf = await site.write("pki/issue/r", common_name="web")
+    signing = {"csr": csr, "common_name": "web", "ttl": "1h"}
+    requests = {
+        "issue/r": {"common_name": "web"},
+        "root/sign-self-issued": {"certificate": root["certificate"]},
+        "sign-verbatim": {"csr": csr, "ttl": "1h"},
+        **dict.fromkeys(("sign/r", "root/sign-intermediate"), signing),
+    }
+    await site.write("pki/key/k", enabled=False)
+    for path, data in requests.items():
+        with pytest.raises(FailedPrecondition, match="disabled"):
+            await site.write(f"pki/{path}", **data)
+    await site.write("pki/revoke", serial_number=leaf["serial_number"])
+    await site.write("pki/key/k", enabled=True)
+    for path, data in requests.items():
+        await site.write(f"pki/{path}", **data)
+
+
+@on_one_node
 async def test_revived_mfa_key_is_disabled_and_its_successor_is_adopted(site: Site) -> None:
     async def enroll(device: str) -> None:
         await site.write(f"{MFA}/admin-destroy", **enrollment)
