@@ -9,7 +9,7 @@ from support.servers.postgres import CREATION, Postgres, postgres
 from support.servers.vault_server import vault_server
 
 UNSUPPORTED = {"plugins.listDatabase/0"}
-NEED_VAULT_MODE = {f"{api}.{method}" for api in ("mounts", "auth") for method in ("read/1", "readTune/1")}
+NEED_VAULT_MODE = {"auth.read/1", "auth.readTune/1", "mounts.read/1", "mounts.readTune/1", "pki.readIssuerDeltaCrl/1"}
 
 
 def populate(write: Callable[..., Any], database: Postgres, static_user: str) -> None:

@@ -20,6 +20,10 @@ class Recorder:
     def pytest_itemcollected(self, item: pytest.Item) -> None:
         self._vault_modes[item.nodeid] = item.config.pluginmanager.get_plugin("support.modes").mode_of(item)
 
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        """Restore each file's order, because its last test may seal the cluster that they share."""
+        items.sort(key=lambda item: item.location[:2])
+
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if not report.passed:
             self._passed.discard(report.nodeid)
