@@ -30,7 +30,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories compare-cloud-histories mutants-cloud-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories compare-cloud-histories mutants-cloud-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference docs lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -50,6 +50,10 @@ $(VENV)/.dev: requirements/build.txt requirements/dev.txt pyproject.toml
 
 $(VENV)/protoc/.installed: requirements/proto.txt
 	@$(INSTALL) $(@D) proto
+	@touch $@
+
+$(VENV)/docs/.installed: requirements/docs.txt
+	@$(INSTALL) $(@D) docs
 	@touch $@
 
 run: $(VENV)/.run ## start a demo cluster on loopback (NODES=5 for five nodes) and run it until Ctrl-C
@@ -321,9 +325,15 @@ reference: dev ## regenerate the reference of HTTP paths, commands, node.yaml, m
 	@PYTHONPATH=tests $(BIN)/python -m reference.generate
 	@$(BIN)/python packaging/helm/generate.py
 
+docs: $(VENV)/docs/.installed ## build the manual into site/, with search; fails if a link is broken
+	@rm -rf site
+	@$(VENV)/docs/bin/sphinx-build -q -E -W -j auto -c packaging/site -d $(VENV)/docs/doctrees . site
+	@echo "open site/index.html"
+
 lock: ## write requirements/*.txt from pyproject.toml and requirements/*.in (with Python 3.11)
 	@$(COMPILE) -o requirements/build.txt requirements/build.in
 	@$(COMPILE) -o requirements/proto.txt -c requirements/build.txt requirements/proto.in
+	@$(COMPILE) -o requirements/docs.txt -c requirements/build.txt requirements/docs.in
 	@$(COMPILE) -o requirements/run.txt --extra server pyproject.toml
 	@$(COMPILE) -o requirements/dev.txt -c requirements/run.txt --all-extras pyproject.toml
 	@$(COMPILE) -o requirements/full.txt -c requirements/dev.txt --extra $(NODE_EXTRAS) pyproject.toml
@@ -355,4 +365,4 @@ test-systemd: dev ## run the production tutorial, an upgrade and its rollback un
 	@$(PYTEST) --no-skips --timeout 1800 tests/systemd
 
 clean: ## remove the virtual environment, build output and caches (not the demo cluster's data)
-	@rm -rf $(VENV) build packaging/client/build dist src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis
+	@rm -rf $(VENV) build packaging/client/build dist site src/*.egg-info .mypy_cache .ruff_cache .pytest_cache .hypothesis

@@ -1,4 +1,4 @@
-"""The behaviour changes since each release. A test compares them with the rows of docs/operations/upgrade-notes.md."""
+"""The behaviour changes since each release. A test compares them with the rows of the upgrade notes."""
 
 from __future__ import annotations
 

@@ -17,15 +17,14 @@ from holdfast.storage.feature_level import NEWEST_LEVEL
 
 @pytest.mark.parametrize("release", [release for release, level in SUPPORTED_LEVELS.items() if level > 1])
 def test_every_row_is_checked_or_reported_as_not_checked(release: str) -> None:
-    page = (ROOT / "docs/operations/upgrade-notes.md").read_text()
-    section = page.partition(f"## From {release}\n")[2].partition("\n## ")[0]
-    rows = [line.strip("| ").replace("`", "").split(" | ") for line in re.findall(r"(?m)^\|.*", section)[2:]]
+    page = (ROOT / f"docs/operations/upgrade-notes/from-{release}.md").read_text()
+    rows = [line.strip("| ").replace("`", "").split(" | ") for line in re.findall(r"(?m)^\|.*", page)[2:]]
     expected = [(change.area, "yes" if callable(change.check) else "no") for change in changes.CHANGES[release]]
     assert sorted((row[0], row[-1]) for row in rows) == sorted(expected), "see client/upgrade/changes.py"
     assert all(change.advice for change in changes.CHANGES[release] if callable(change.check))
 
 
-def test_section_of_the_last_release_is_current() -> None:
+def test_page_of_the_last_release_is_current() -> None:
     assert upgrade_notes.RELEASE == LAST_RELEASE
     assert upgrade_notes.FILE.read_text() == upgrade_notes.source(), "run `make reference`"
 
