@@ -31,6 +31,7 @@ _FILES = {
     "actionlint": [_VENV / "actionlint/bin/actionlint"],
     "consul": [_VENV / "consul/bin/consul"],
     "coredns": [_VENV / "coredns/bin/coredns"],
+    "manual-site": [ROOT / "site/searchindex.js"],  # built by `make docs`
     "pod-images": [_VENV / "pod-images"],  # built by `make test-pods`
     "vault-1.1": [_VENV / "vault-1.1/bin/vault"],
     "vault-1.19": [_VENV / "vault-1.19/bin/vault"],  # installed by `make vault-versions`
