@@ -170,6 +170,8 @@ class AwsLoginHistory(_AwsHistory):
         self._keys: dict[str, str] = {}
         self._wildcards: set[str] = set()
         self._path = self.random.choice(("/", "/apps/"))
+        # Without unique IDs, Vault never matches an exact ARN that has a path. Nor can it turn them off later.
+        self._resolves_ids = self._path != "/" or self.chance(0.5)
         assert await self.write("config/client", **self.cloud.config())
         for kind in ("user", "role"):
             self._create_principal(kind)
@@ -202,13 +204,11 @@ class AwsLoginHistory(_AwsHistory):
         if pattern.endswith("*"):
             self._wildcards.add(kind)
             self.tokens.clear()  # only Vault's renewals look up a path that the login did not need
-        # Without unique IDs, Vault never matches an exact ARN that has a path.
-        resolves_ids = self._path != "/" or self.chance(0.5)
         await self.write(
             f"role/{kind}",
             auth_type="iam",
             bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:{kind}{pattern}",
-            resolve_aws_unique_ids=resolves_ids,
+            resolve_aws_unique_ids=self._resolves_ids,
             token_period="24h",
         )
 

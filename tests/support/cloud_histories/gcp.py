@@ -225,6 +225,8 @@ class GcpLoginHistory(_GoogleHistory):
         for kind in ("iam", "gce"):
             await self._write_role(kind)
         await self._create_identities()
+        # Until a lookup has succeeded, Holdfast takes status 403 for a missing permission.
+        await self.log_in_with((), role="iam", jwt=self._jwts["iam", "Google's"])
         for _ in range(2):
             await self._log_in()
 
