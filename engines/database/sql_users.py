@@ -55,7 +55,7 @@ class SqlUsers:
         if self._driver.verifies_server(config.target):
             return []
         problem = "the database server's certificate is not verified, so a man-in-the-middle could read passwords"
-        remedy = "set tls_ca"
+        remedy = "set tls_ca, even if you did so before: Holdfast 0.2 and earlier did not store that parameter"
         return [Risk("tls_ca", problem, remedy)]
 
     def sets_expiration(self, statements: Sequence[str]) -> bool:
