@@ -163,12 +163,14 @@ class Committer:
         begun: Transaction | None = None,
         admit: Step[object] | None = None,
         lock_key: str = "",
+        take_lock: Callable[[], Awaitable[None]] | None = None,
     ) -> Evaluated:
         """Evaluate and propose until a proposal does not conflict. Raises Conflict after `attempts_max` attempts.
 
         begun: a transaction to continue, if its reads are still valid.
         admit: authorizes the request again if an earlier attempt with the same request id has already committed. The
             recorded response is then returned without a proposal, so nothing else would notice that access was revoked.
+        take_lock: replaces the wait after the first conflict, for a request that began without its object's lock.
         """
         try:
             for attempt in range(self.limits.attempts_max):
@@ -178,7 +180,10 @@ class Committer:
                     result = None
                 if isinstance(result, Evaluated):
                     return result
-                await self._wait_to_retry(call, attempt + 1, result)
+                if take_lock is not None and not attempt:
+                    await take_lock()
+                else:
+                    await self._wait_to_retry(call, attempt + 1, result)
         finally:
             self.queues.leave(call)
         raise Conflict(

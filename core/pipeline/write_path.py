@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -25,6 +25,7 @@ from holdfast.core.pipeline.contexts import run_handler, view_of
 from holdfast.core.pipeline.deferral import Deferral
 from holdfast.core.pipeline.failures import attribute_to_mount
 from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fence, warn_of_unknown_token
+from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
 from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
@@ -72,6 +73,33 @@ class WriteStages(NamedTuple):
     check_disk_space: Callable[[], None]
     """Raises NoSpace when secrets engines must not store more data."""
     binary: BinaryRequests | None = None
+
+
+class _LateLock:
+    """A slot for a wrapped read, which writes only its own token and so may overlap with other reads of its object.
+
+    After a conflict it queues for the object's lock, because the object's writers could otherwise starve it.
+    """
+
+    def __init__(self, locks: KeyedLocks, key: str, call: Call) -> None:
+        self._locks = locks
+        self._key = key
+        self._call = call
+        self._held = AsyncExitStack()
+
+    async def __aenter__(self) -> None:
+        await self._hold(f"{self._key}/{id(self._call)}")
+
+    async def __aexit__(self, *_error: object) -> None:
+        await self._held.aclose()
+
+    async def take(self) -> None:
+        """Exchange the slot for the object's lock. Holding both could leave no slot for the writers ahead."""
+        await self._held.aclose()
+        await self._hold(self._key)
+
+    async def _hold(self, key: str) -> None:
+        await self._held.enter_async_context(self._locks.hold(key, self._call.deadline.at))
 
 
 class WritePath:
@@ -166,6 +194,11 @@ class WritePath:
                 await call.trail.decision()  # a device may have been enabled in the meantime
                 return evaluated
 
+            take_lock = None
+            if call.request.wrap_ttl_s and lock_key and _only_reads(admitted):
+                slot = late = _LateLock(self.locks, lock_key, call)
+                take_lock = late.take
+                lock_key = ""
             async with (
                 self._token_turn(write),
                 slot or self.locks.hold(lock_key or f"{admitted.route.object_key}/{id(call)}", call.deadline.at),
@@ -173,7 +206,7 @@ class WritePath:
                 try:
                     recent = abs(self._committer.runtime.now() - admitted.context.now) < _DECISION_AGE_MAX
                     return await self._committer.commit(
-                        call, evaluate, begun if recent else None, self._admit, lock_key
+                        call, evaluate, begun if recent else None, self._admit, lock_key, take_lock
                     )
                 finally:
                     stages.postprocessor.ended(write)
@@ -304,6 +337,13 @@ class WritePath:
         if approved.route.spec.action is not None:  # the action runs after this commit
             return approved, Response(granted=msgspec.msgpack.encode(result.resume))
         return approved, await run_handler(approved)
+
+
+def _only_reads(admitted: Admitted) -> bool:
+    """Return whether a request changes neither its object nor its token."""
+    if admitted.is_public or admitted.token.entry.num_uses:
+        return False
+    return not (admitted.context.operation.writes or admitted.route.spec.writes)
 
 
 def _is_plain_renewal(call: Call, admitted: Admitted) -> bool:

@@ -55,6 +55,32 @@ def test_far_follower_forwards_writes_but_evaluates_the_excess_of_a_burst(proces
     simulate(scenario, process)
 
 
+def test_wrapped_reads_of_one_secret_overlap_and_are_not_starved_by_its_writers() -> None:
+    async def scenario(cluster: DelayedCluster, _follower: Any) -> None:
+        leader = cluster.leader
+
+        async def read_wrapped() -> set[str]:
+            responses = await asyncio.gather(*(cluster.send(leader, "read", SECRET, wrap_ttl_s=60) for _ in range(20)))
+            return {response.wrap_info["token"] for response in responses}
+
+        async def write_until(reading: asyncio.Task[set[str]]) -> None:
+            while not reading.done():
+                await cluster.send(leader, "update", SECRET, PUT)
+
+        await cluster.add_distance()
+        await cluster.send(leader, "update", SECRET, PUT)
+        async with asyncio.timeout(3 * ROUND_TRIP_S):
+            tokens = await read_wrapped()
+        reading = asyncio.create_task(read_wrapped())
+        await asyncio.gather(write_until(reading), write_until(reading))
+        tokens |= await reading
+        assert len(tokens) == 40
+        for token in tokens:
+            assert (await cluster.send(leader, "update", "sys/wrapping/unwrap", token=token)).data["data"] == {"n": 1}
+
+    simulate(scenario)
+
+
 @in_each_process
 def test_far_write_that_begins_like_a_read_only_route_needs_no_barrier(process: str) -> None:
     async def scenario(cluster: DelayedCluster, target: Any) -> None:
