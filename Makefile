@@ -30,7 +30,7 @@ COMPILE := $(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit
 unexport PYTHONDONTWRITEBYTECODE # otherwise every process recompiles all modules
 
 .DEFAULT_GOAL := help
-.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories compare-cloud-histories mutants-cloud-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference docs lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
+.PHONY: help run dev system-deps vault-versions lint lint-platforms check quick test test-long test-exhaustive test-all test-vault-mode-off release-check release-status coverage fuzz h2spec simulate compare-histories reversals compare-releases mutants-histories simulate-agent compare-agents mutants-agent compare-postgresql compare-ca-histories mutants-ca-histories compare-cloud-histories mutants-cloud-histories random-migrations network-matrix simulate-rebuilds simulate-founding simulate-replication simulate-mistakes simulate-races simulate-clocks simulate-stalls simulate-ledger simulate-credentials races mutants-replication leases storm soak permissions mutants bench bench-requests bench-consensus bench-calls bench-stalls bench-fleet bench-isolation bench-sites bench-results chaos chaos-results chaos-tools fmt ui ui-check test-ui proto reference docs lock wheels test-image test-pods test-azure-clients test-programs test-systemd clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -258,6 +258,9 @@ bench-requests: dev ## measure put and get on three nodes: p50, p95, p99 and thr
 
 bench-consensus: dev ## measure consensus alone: writes, reads, failover, writes while a snapshot is sent
 	@$(BIN)/python -m holdfast.benchmarks consensus
+
+bench-calls: dev ## check that reads, writes, logins and renewals stay within their budget of Python calls
+	@$(BIN)/python -m holdfast.benchmarks calls --check
 
 bench-stalls: dev ## measure how long the most expensive requests block the event loop
 	@$(BIN)/python -m holdfast.benchmarks stalls

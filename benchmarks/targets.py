@@ -42,7 +42,7 @@ _BASELINE_FAILURES_MAX = 0.01
 """The most failures per successful operation that a baseline may have. Failed requests inflate its cost per success."""
 
 _WORKERS_RATIO = "workers_ratio"
-_CALL_FIGURES = ("uncached read", "repeated read", "repeated gRPC read", "write")
+_CALL_FIGURES = ("uncached read", "repeated read", "repeated gRPC read", "write", "login", "renewal")
 _SCALE_FIGURES = ("secrets", "first get", "get", "put", "list")
 
 _FIGURES: Mapping[str, Callable[[Series], float | None]] = {

@@ -3,7 +3,7 @@
 # figure: cpu_us (server CPU time per operation), p50_ms, p95_ms, p99_ms, max_ms, per_second, secrets_per_cpu_s, seconds
 #   (the duration of a round), cluster_loop_share (the busiest main loop's share of all CPU time), failed, elections,
 #   workers_ratio (CPU time per operation with workers, divided by that without).
-#   For Python calls outside Raft (workload: calls): uncached read, repeated read, repeated gRPC read, write.
+#   For Python calls outside Raft (workload: calls): uncached read, repeated read, repeated gRPC read, write, login, renewal.
 #   For a whole run (workload: all): failed, elections, anonymous_mib (memory without mapped files).
 #   For `holdfast-bench scale` (workload: scale): secrets, or first get, get, put or list (p95 relative to 10,000 secrets).
 #   For idle nodes in `holdfast-bench run` (workload: rest): busiest_ms, the busiest node's CPU milliseconds per second.
@@ -26,12 +26,12 @@
 - {headline: true, name: CPU time of a write, workload: put, figure: cpu_us, beside: {vault: 0.45, vault-http: 0.45}}
 - {name: CPU time of a Kubernetes login, workload: login-kubernetes, figure: cpu_us, beside: {vault: 0.65}}
 
-# No worse than earlier releases.
-- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.5.0: 1.03}}
-- {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@0.5.0: 1.03}}
-- {headline: true, suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.4.0: 1}}
-- {headline: true, suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.4.0: 1}}
-- {headline: true, suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.4.0: 1}}
+# No worse than the last release.
+- {suite: fleet, name: growth of the fleet mix's CPU time, workload: get-fleet, figure: cpu_us, beside: {holdfast@0.6.0: 1.03}}
+- {suite: fleet, name: growth of a write's CPU time, workload: put, figure: cpu_us, beside: {holdfast@0.6.0: 1.03}}
+- {headline: true, suite: fleet, name: CPU time of a read on a new TLS connection, workload: get-new-tls, figure: cpu_us, beside: {holdfast@0.6.0: 1}}
+- {headline: true, suite: fleet, name: memory of all nodes, workload: all, figure: anonymous_mib, beside: {holdfast@0.6.0: 1}}
+- {headline: true, suite: fleet, name: factor by which workers raise the CPU time of the fleet mix, workload: get-fleet, figure: workers_ratio, beside: {holdfast@0.6.0: 1}}
 
 # Stability.
 - {name: duration of the cold start, workload: cold-start, figure: seconds, beside: {vault: 0.4}}
@@ -66,7 +66,7 @@
 
 # Latency and throughput, which depend on the machine.
 - {name: a read within 50 ms, workload: get, figure: p95_ms, at_most: 50}
-- {name: a write within 50 ms, workload: put, figure: p95_ms, at_most: 50}
+- {headline: true, name: "p95 of 200 writes a second, ms", workload: put-200, figure: p95_ms, at_most: 50}
 - {name: p95 of writes, workload: put, figure: p95_ms, beside: {vault: 1.0, vault-http: 1.0}}
 - {name: reads per second on the leader alone, workload: get-crowd, figure: per_second, at_least: 10000}
 - {name: those reads within 50 ms, workload: get-crowd, figure: p95_ms, at_most: 50}

@@ -1,4 +1,4 @@
-"""Counts the Python calls of reads and writes in all threads of all nodes, on a small cluster of its own."""
+"""Counts the Python calls of common requests in all threads of all nodes, on a small cluster of its own."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def outside_raft(counts: CallCounts) -> CallCounts:
 
 
 def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, CallCounts]:
-    """Return the counts for each kind of read, and for as many writes, at the leader. Raises ServerError.
+    """Return the counts for each kind of read, writes, logins and renewals at the leader. Raises ServerError.
 
     An uncached read is the first read of a secret since a restart, by a token that has read another in the same folder.
     """
@@ -61,12 +61,16 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
             secrets = [(number % size.tokens, 1 + number // size.tokens) for number in range(reads)]
             uncached = [fleet.read(*secret) for secret in secrets]
             writes = [fleet.write(*secret) for secret in secrets]
+            logins = [fleet.login(instance) for instance, _ in secrets]
+            renewals = [fleet.renew(instance) for instance, _ in secrets]
             over_grpc = [started.calls.get(0)] * reads
             return {
                 "uncached read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), uncached),
                 "repeated read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), [hot] * reads),
                 "repeated gRPC read": _count(cluster, directory, cluster.connect_http2(_HTTP2_CONNECTIONS), over_grpc),
                 "write": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), writes),
+                "login": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), logins),
+                "renewal": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), renewals),
             }
 
 

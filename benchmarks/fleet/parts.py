@@ -14,7 +14,7 @@ ROUNDS = 5
 SECONDS = 5.0
 """The least that a published run may have."""
 
-RELEASE = "0.4.0"
+RELEASE = "0.6.0"
 
 
 @dataclass(frozen=True)
@@ -54,6 +54,7 @@ _MAIN = Part(
         "renew-single",
         "renew",
         "put",
+        "put-200",
         "login-jwt",
         "login-kubernetes",
     ),
@@ -81,10 +82,10 @@ _RELEASE = Part(
     servers_with_workers=("holdfast", f"holdfast@{RELEASE}"),
 )
 _REGRESSION = Part(
-    "The fleet mix and writes beside 0.5.0",
-    _select("get-fleet", "put"),
+    f"The fleet mix and writes beside {RELEASE}",
+    _select("get-fleet", "put", "put-200"),
     size=_TENTH,
-    servers=("holdfast", "holdfast@0.5.0"),
+    servers=("holdfast", f"holdfast@{RELEASE}"),
 )
 _WORKERS = Part(
     "Workers with the whole fleet",

@@ -115,8 +115,12 @@ def _closed_loop(
     return ready
 
 
-def _fixed_rate(per_second: int) -> Ready:
-    """Return the fleet's traffic as an open loop on all nodes. Waiting for a free connection counts as latency."""
+def _fleet_mix(fleet: Fleet) -> Iterable[Call]:
+    return fleet.traffic(changes=CHANGES)
+
+
+def _fixed_rate(per_second: int, requests: Requests = _fleet_mix) -> Ready:
+    """Return the requests as an open loop on all nodes. Waiting for a free connection counts as latency."""
 
     @contextmanager
     def ready(fleet: Fleet, plan: Plan) -> Iterator[RunLoad]:
@@ -124,7 +128,7 @@ def _fixed_rate(per_second: int) -> Ready:
             arrivals_ns = fleet.draw_arrivals_ns(per_second, seconds)
             until = time.perf_counter() + seconds + _OVERTIME_S
             due_ns = itertools.takewhile(lambda _due_ns: time.perf_counter() < until, arrivals_ns)
-            return run_open_loop(connections, fleet.traffic(changes=CHANGES), due_ns)
+            return run_open_loop(connections, iter(requests(fleet)), due_ns)
 
         with _closing(fleet.cluster.connect_everywhere(plan.in_flight)) as connections:
             for connection in connections:
@@ -253,7 +257,7 @@ _WORKLOADS = (
     FleetWorkload(
         "get-fleet",
         "96% reads, 2% logins and 2% writes on all nodes; tokens and secrets are drawn uniformly",
-        _closed_loop(lambda fleet: fleet.traffic(changes=CHANGES), _to_all_nodes),
+        _closed_loop(_fleet_mix, _to_all_nodes),
         kinds=_ALL_KINDS,
     ),
     *(
@@ -291,6 +295,7 @@ _WORKLOADS = (
         holdfast_only=True,
     ),
     FleetWorkload("put", "one token writes new versions of secrets", _closed_loop(_writes)),
+    FleetWorkload("put-200", "like put, on all nodes, at 200 writes a second", _fixed_rate(200, _writes)),
     FleetWorkload("login-approle", "AppRole logins", _closed_loop(lambda fleet: [fleet.cluster.calls.login_machine()])),
     FleetWorkload("login-jwt", "JWT logins of the fleet", _closed_loop(_logins)),
     FleetWorkload("login-kubernetes", "logins of one service account", _closed_loop(lambda fleet: [fleet.pod_login])),

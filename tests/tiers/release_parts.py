@@ -58,6 +58,7 @@ PARTS = {
     "mutants-agent": "make mutants-agent",
     "mutants-cloud-histories": "make mutants-cloud-histories",
     "mutants-histories": "make mutants-histories",
+    "calls": "make bench-calls",
     "chaos": "make chaos",
     "soak": "make soak",
 }
