@@ -12,8 +12,9 @@ import msgspec
 
 from holdfast.core.plugin import Operation, StorageView
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
-from holdfast.engines.pki import hierarchy, records
-from holdfast.engines.pki.issuance import read_time
+from holdfast.engines.pki import records
+from holdfast.engines.pki.issuance.issuance_steps import read_time
+from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.managed import store
 from holdfast.engines.pki.role import Role
 from holdfast.proto.errors import InvalidArgument

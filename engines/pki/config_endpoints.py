@@ -20,9 +20,10 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.times import go_duration
-from holdfast.engines.pki import freshness, records
-from holdfast.engines.pki.issuance import URLS, check_templates
+from holdfast.engines.pki import records
+from holdfast.engines.pki.issuance.issuance_steps import URLS, check_templates
 from holdfast.engines.pki.records import CrlSettings, Settings
+from holdfast.engines.pki.revocation import freshness
 from holdfast.proto.errors import InvalidArgument
 
 

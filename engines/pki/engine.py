@@ -35,38 +35,29 @@ from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EDITS_ONLY, NO_FORM, Capture, Presentation, Reference
-from holdfast.engines.pki import ca_generation as authorities
-from holdfast.engines.pki import (
-    cluster_urls,
-    crl_signing,
-    crls,
-    encoding,
-    issuers,
-    ocsp,
-    reconciliation,
-    records,
-    role,
-    snapshot_import,
-)
+from holdfast.engines.pki import cluster_urls, encoding, records, role, snapshot_import
 from holdfast.engines.pki import config_endpoints as settings
 from holdfast.engines.pki import fetch as reading
-from holdfast.engines.pki import issue_sign as issuing
-from holdfast.engines.pki import revocation as revoking
 from holdfast.engines.pki import tidy as tidying
 from holdfast.engines.pki.acme import challenges
 from holdfast.engines.pki.acme import paths as acme
 from holdfast.engines.pki.attention import CHECKS
-from holdfast.engines.pki.ca_certificates import parse_ca
 from holdfast.engines.pki.effects import EFFECTS
-from holdfast.engines.pki.issue_sign import ROLES
+from holdfast.engines.pki.issuance import issue_sign as issuing
+from holdfast.engines.pki.issuance.issue_sign import ROLES
+from holdfast.engines.pki.issuance.name_validation import check_other_sans, check_patterns
+from holdfast.engines.pki.issuers import ca_generation as authorities
+from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation
+from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.managed import renewal, upkeep
 from holdfast.engines.pki.managed.contacts_and_issuers import ISSUERS
 from holdfast.engines.pki.managed.paths import managed_paths
 from holdfast.engines.pki.managed.store import FOLDER, MANAGED_CERTIFICATES
 from holdfast.engines.pki.merging import MERGE_RULES
-from holdfast.engines.pki.name_validation import check_other_sans, check_patterns
 from holdfast.engines.pki.presentation import PRESENTATION
 from holdfast.engines.pki.references import ISSUER_REFERENCE, KEY_REFERENCE
+from holdfast.engines.pki.revocation import crl_signing, crls, ocsp
+from holdfast.engines.pki.revocation import revocation_endpoints as revoking
 from holdfast.proto.errors import InvalidArgument
 
 _DEFAULT = Text("The id or name of the new default issuer.", refers_to=ISSUER_REFERENCE)
@@ -336,7 +327,7 @@ _PUBLIC = (
         "issuers",
         "The mount's issuers (CA certificates).",
         public=True,
-        list=OperationSpec(issuers.list_issuers, "List the issuers."),
+        list=OperationSpec(issuer_endpoints.list_issuers, "List the issuers."),
     ),
     _public(
         "ocsp/{request...}",
@@ -436,8 +427,10 @@ _INTERMEDIATE = _update(authorities.sign_intermediate, "Sign the CSR of an inter
 _SELF_ISSUED = _stateless_signing(
     authorities.sign_self_issued, "Cross-sign a self-issued CA certificate.", authorities.SELF_ISSUED
 )
-_IMPORT_BUNDLE = _update(issuers.import_bundle, "Import CA certificates and keys.", issuers.BUNDLE)
-_SET_SIGNED = _update(issuers.import_bundle, "Import the signed certificate of an intermediate CA.", issuers.SIGNED)
+_IMPORT_BUNDLE = _update(issuer_endpoints.import_bundle, "Import CA certificates and keys.", issuer_endpoints.BUNDLE)
+_SET_SIGNED = _update(
+    issuer_endpoints.import_bundle, "Import the signed certificate of an intermediate CA.", issuer_endpoints.SIGNED
+)
 
 _AUTHORITIES = (
     _path("root/generate/{kind}", "Generates root CAs.", update=_ROOT),
@@ -451,7 +444,7 @@ _AUTHORITIES = (
         "root",
         "All issuers and keys of the mount.",
         sudo=True,
-        delete=_update(issuers.remove_all, "Delete all issuers and keys."),
+        delete=_update(issuer_endpoints.remove_all, "Delete all issuers and keys."),
     ),
     _path("intermediate/generate/{kind}", "Generates CSRs for intermediate CAs.", update=_GENERATE_CSR),
     _path("issuers/generate/intermediate/{kind}", "Generates CSRs for intermediate CAs.", update=_GENERATE_CSR),
@@ -494,21 +487,21 @@ _AUTHORITIES = (
     _path(
         "issuer/{issuer}",
         "An issuer and its settings.",
-        read=OperationSpec(issuers.read, "Read the issuer."),
+        read=OperationSpec(issuer_endpoints.read, "Read the issuer."),
         update=OperationSpec(
-            issuers.update_issuer,
+            issuer_endpoints.update_issuer,
             "Update the issuer.",
-            issuers.UPDATE_FIELDS,
-            presentation=Presentation(creates=False, vault_resets=tuple(issuers.UPDATE_FIELDS)),
+            issuer_endpoints.UPDATE_FIELDS,
+            presentation=Presentation(creates=False, vault_resets=tuple(issuer_endpoints.UPDATE_FIELDS)),
         ),
-        patch=_update(issuers.update_issuer, "Update the issuer.", issuers.UPDATE_FIELDS),
-        delete=_update(issuers.remove, "Delete the issuer, but not its key."),
+        patch=_update(issuer_endpoints.update_issuer, "Update the issuer.", issuer_endpoints.UPDATE_FIELDS),
+        delete=_update(issuer_endpoints.remove, "Delete the issuer, but not its key."),
         null_clears=True,
     ),
     _path(
         "keys",
         "The private keys of the mount's issuers.",
-        list=OperationSpec(issuers.list_keys, "List the ids and names of the issuers' private keys."),
+        list=OperationSpec(issuer_endpoints.list_keys, "List the ids and names of the issuers' private keys."),
     ),
     _path(
         "keys/generate/{kind}",
@@ -518,16 +511,19 @@ _AUTHORITIES = (
     _path(
         "keys/import",
         "Imports private keys for issuers.",
-        update=_update(issuers.import_key, "Import a private key.", issuers.KEY),
+        update=_update(issuer_endpoints.import_key, "Import a private key.", issuer_endpoints.KEY),
     ),
     _path(
         "key/{key}",
         "A key's metadata. The private key is never returned.",
-        read=OperationSpec(issuers.read_key, "Read the key's metadata."),
+        read=OperationSpec(issuer_endpoints.read_key, "Read the key's metadata."),
         update=OperationSpec(
-            issuers.rename_key, "Rename, enable or disable the key.", issuers.KEY_SETTINGS, presentation=EDITS_ONLY
+            issuer_endpoints.rename_key,
+            "Rename, enable or disable the key.",
+            issuer_endpoints.KEY_SETTINGS,
+            presentation=EDITS_ONLY,
         ),
-        delete=_update(issuers.remove_key, "Delete the key."),
+        delete=_update(issuer_endpoints.remove_key, "Delete the key."),
         null_clears=True,
     ),
 )
@@ -536,9 +532,9 @@ _SETTINGS = (
     _path(
         "config/issuers",
         "The default issuer.",
-        read=OperationSpec(issuers.read_defaults, "Read the default issuer's id."),
+        read=OperationSpec(issuer_endpoints.read_defaults, "Read the default issuer's id."),
         update=_update(
-            issuers.write_defaults,
+            issuer_endpoints.write_defaults,
             "Set the default issuer.",
             {"default": _DEFAULT, "default_follows_latest_issuer": Boolean("Make each new issuer the default.")},
         ),
@@ -548,7 +544,7 @@ _SETTINGS = (
         "root/replace",
         "Replaces the default issuer.",
         update=_update(
-            issuers.write_defaults,
+            issuer_endpoints.write_defaults,
             "Set the default issuer.",
             {
                 "default": Text("The id or name of the new default issuer.", default="next", null_value=NotNull()),
@@ -559,9 +555,9 @@ _SETTINGS = (
     _path(
         "config/keys",
         "The private key that is used when a request names none.",
-        read=OperationSpec(issuers.read_default_key, "Read the default key's id."),
+        read=OperationSpec(issuer_endpoints.read_default_key, "Read the default key's id."),
         update=_update(
-            issuers.write_default_key,
+            issuer_endpoints.write_default_key,
             "Set the default key.",
             {"default": Text("The id or name of the new default key.", required=True, refers_to=KEY_REFERENCE)},
         ),

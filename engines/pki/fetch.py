@@ -16,10 +16,12 @@ from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.names import paced, scan, scan_sorted, select_page
 from holdfast.core.plugin.times import rfc3339
-from holdfast.engines.pki import crls, issuers, ledger, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki.issuance import authority_key_id
+from holdfast.engines.pki import records
+from holdfast.engines.pki.issuance.issuance_steps import authority_key_id
+from holdfast.engines.pki.issuers import issuer_endpoints
 from holdfast.engines.pki.records import Certificate, Issuer
+from holdfast.engines.pki.revocation import crls, ledger
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 DER, PEM, CRL_DER, CRL_PEM = (
@@ -36,7 +38,7 @@ _PEM_CHUNK_BYTES = 48 * 2048
 
 async def issuer_json(ctx: HandlerContext, view: StorageView) -> Response:
     """Return an issuer's certificate, chain, id and name, without its settings."""
-    details = (await issuers.read(ctx, view)).data or {}
+    details = (await issuer_endpoints.read(ctx, view)).data or {}
     data = {name: details[name] for name in ("certificate", "ca_chain", "issuer_id", "issuer_name")}
     if ctx.data["details"]:
         issuer = await _issuer(ctx, view)
@@ -198,11 +200,11 @@ async def _load_certificate(ctx: HandlerContext, view: StorageView) -> Certifica
 
 
 async def _issuer(ctx: HandlerContext, view: StorageView) -> Issuer:
-    return (await issuers.issuer_from_path(ctx, view))[1]
+    return (await issuer_endpoints.issuer_from_path(ctx, view))[1]
 
 
 async def _load_crl(ctx: HandlerContext, view: StorageView, *, delta: bool = False) -> bytes:
-    await issuers.issuer_from_path(ctx, view)
+    await issuer_endpoints.issuer_from_path(ctx, view)
     try:
         return await crls.load(ctx, view, delta=delta)
     except InvalidArgument as error:

@@ -14,7 +14,7 @@ from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import keys
-from holdfast.engines.pki.certificate_policies import PolicyIdentifiers
+from holdfast.engines.pki.issuance.certificate_policies import PolicyIdentifiers
 from holdfast.engines.pki.records import Record
 from holdfast.engines.pki.references import ISSUER_REFERENCE
 from holdfast.engines.pki.x509_builder import LEGACY_ORDER, SIGNATURE_BITS, SUBJECT_ORDERS, VAULT_ORDER

@@ -15,30 +15,24 @@ from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, un
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
-from holdfast.engines.pki import (
-    encoding,
-    encoding_levels,
-    hierarchy,
-    issuers,
-    keys,
-    ledger,
-    records,
-)
+from holdfast.engines.pki import encoding, encoding_levels, keys, records
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme import store as acme
 from holdfast.engines.pki.acme.problems import Problem
-from holdfast.engines.pki.issuance import URLS
+from holdfast.engines.pki.issuance.issuance_steps import URLS
+from holdfast.engines.pki.issuers import hierarchy, issuer_endpoints
 from holdfast.engines.pki.records import Certificate, IndexEntry, Issuer, Key, Urls
+from holdfast.engines.pki.revocation import ledger
 from holdfast.proto.errors import InvalidArgument
 
 _KEY: Mapping[str, Field] = {
     "private_key": Text(
         "The private key, in PEM.", bytes_max=64 * 1024, required=True, secret=True, value_format=Format.MULTILINE
     ),
-    "key_name": issuers.NAME,
+    "key_name": issuer_endpoints.NAME,
 }
 _ISSUER: Mapping[str, Field] = {
-    **issuers.UPDATE_FIELDS,
+    **issuer_endpoints.UPDATE_FIELDS,
     "certificate": Text(
         "The CA certificate, in PEM.", bytes_max=encoding.PEM_BYTES_MAX, required=True, value_format=Format.MULTILINE
     ),
@@ -71,7 +65,7 @@ _EAB_KEY: Mapping[str, Field] = {
 async def _import_key(ctx: HandlerContext, view: StorageView) -> Response:
     """Store a private key. Unlike `keys/import`, never make it the default."""
     key_id, index = ctx.fields["id"], await records.load_index(view)
-    issuers.check_name(ctx.data["key_name"], _without(index.keys, key_id), "key_name")
+    issuer_endpoints.check_name(ctx.data["key_name"], _without(index.keys, key_id), "key_name")
     private = await ctx.compute(keys.read_pem, ctx.data["private_key"], "private_key")
     public = keys.public_of(private)
     records.save(view, f"keys/{key_id}", Key(private=private, type=keys.type_and_bits(keys.load_public(public))[0]))
@@ -84,10 +78,10 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     """Store an issuer together with its restrictions and chain, and link it to its key if that was imported."""
     issuer_id, data, index = ctx.fields["id"], ctx.data, await records.load_index(view)
     name = data["issuer_name"] or ""
-    issuers.check_name(name, _without(index.issuers, issuer_id), "issuer_name")
+    issuer_endpoints.check_name(name, _without(index.issuers, issuer_id), "issuer_name")
     der = encoding.read_first_certificate_der(data["certificate"], "certificate")
     certificate = parse_certificate(der)
-    issuers.check_is_ca(certificate, "certificate")
+    issuer_endpoints.check_is_ca(certificate, "certificate")
     await encoding_levels.check_issuer(view, der)
     fingerprint = hierarchy.describe(der).key_fingerprint
     key_id = next((key_id for key_id, entry in index.keys.items() if entry.fingerprint == fingerprint), "")
@@ -104,7 +98,7 @@ async def _import_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         urls=None if urls == Urls() else urls,
         revoked=int(unix_time(data["revocation_time"])),
     )
-    algorithm = await issuers.resolve_algorithm(view, issuer, data["revocation_signature_algorithm"] or "")
+    algorithm = await issuer_endpoints.resolve_algorithm(view, issuer, data["revocation_signature_algorithm"] or "")
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, revocation_algorithm=algorithm))
     serial = encoding.format_serial(certificate.serial_number)
     entry = IndexEntry(name=name, key_id=key_id, serial=serial, fingerprint=hashlib.sha256(der).digest())

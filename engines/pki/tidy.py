@@ -17,14 +17,11 @@ from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import walk
-from holdfast.engines.pki import (
-    effects,
-    issuers,
-    ledger,
-    records,
-)
+from holdfast.engines.pki import effects, records
 from holdfast.engines.pki.acme import accounts
+from holdfast.engines.pki.issuers import issuer_endpoints
 from holdfast.engines.pki.records import AutoTidy, Certificate, Record
+from holdfast.engines.pki.revocation import ledger
 from holdfast.proto.errors import InvalidArgument
 
 PAGE = 200
@@ -235,7 +232,7 @@ async def _accounts(tidying: TidyOperation, context: PeriodicContext, view: Stor
 
 async def _issuers(tidying: TidyOperation, context: PeriodicContext, view: StorageView) -> TidyOperation:
     before = int(context.now.timestamp()) - tidying.requested.issuer_safety_buffer
-    for issuer_id in await issuers.remove_expired(view, before, context):
+    for issuer_id in await issuer_endpoints.remove_expired(view, before, context):
         context.audit(effects.DELETE_ISSUER, {"issuer": issuer_id})
     return tidying
 

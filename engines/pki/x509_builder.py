@@ -23,9 +23,9 @@ from cryptography.x509.oid import NameOID
 
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import csr_subject, names_of, parse_certificate, parse_csr
-from holdfast.engines.pki import certificate_policies as policies
 from holdfast.engines.pki import keys
-from holdfast.engines.pki.ca_certificates import CaCertificate, parse_ca
+from holdfast.engines.pki.issuance import certificate_policies as policies
+from holdfast.engines.pki.issuers.ca_certificates import CaCertificate, parse_ca
 from holdfast.engines.pki.original_names import encode_with_names
 from holdfast.engines.pki.records import Urls
 from holdfast.proto.errors import InvalidArgument

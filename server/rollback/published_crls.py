@@ -6,7 +6,8 @@ A stored revocation is not enough: with `auto_rebuild`, Vault publishes it only 
 from __future__ import annotations
 
 from holdfast.core.plugin.helpers.crypto.x509_loading import load_pem_crl
-from holdfast.engines.pki import encoding, records, revocation
+from holdfast.engines.pki import encoding, records
+from holdfast.engines.pki.revocation import revocation_endpoints
 from holdfast.server.rollback.area import Area
 from holdfast.server.rollback.objects import read_optional
 from holdfast.server.rollback.report import Severity
@@ -41,7 +42,7 @@ async def _find_unlisted(area: Area) -> dict[str, set[int]]:
         if not issuer.key_id or "crl-signing" not in issuer.usage:
             continue
         path = f"issuer/{area.run.translate(issuer_id)}/crl"
-        revoked = await revocation.revoked_serials(area.view(), issuer, valid_at=horizon)
+        revoked = await revocation_endpoints.revoked_serials(area.view(), issuer, valid_at=horizon)
         if revoked and (missing := revoked - await _read_serials(area, path)):
             unlisted[path] = missing
     return unlisted

@@ -21,7 +21,7 @@ MUTANTS = (
         "authorities_namesake_is_taken_for_a_root",
         "a revoked CA with its parent's name is on no CRL",
         Edit(
-            "engines/pki/reconciliation.py",
+            "engines/pki/issuers/reconciliation.py",
             "publish_issuer",
             "facts.is_root",
             "facts.names.issuer == facts.names.subject",
@@ -32,7 +32,7 @@ MUTANTS = (
         "authorities_chain_has_one_parent",
         "a chain keeps only the expired certificate of a renewed parent",
         Edit(
-            "engines/pki/hierarchy.py",
+            "engines/pki/issuers/hierarchy.py",
             "_Graph.find_parents",
             "[parent for parent in parents if parent in latest]",
             "latest[-1:]",

@@ -42,7 +42,7 @@ MUTANTS = (
         "engines_pki_allows_any_alt_name",
         "a certificate names a host outside the role's domains",
         Edit(
-            "engines/pki/name_validation.py",
+            "engines/pki/issuance/name_validation.py",
             "names",
             "all(_allowed(role, name, caller) for name in (*dns, *emails))",
             "True",
@@ -52,7 +52,7 @@ MUTANTS = (
     Mutant(
         "engines_pki_allows_ip_sans",
         "a certificate names an IP address although its role forbids that",
-        Edit("engines/pki/name_validation.py", "names", "requested.ips and not role.allow_ip_sans", "False"),
+        Edit("engines/pki/issuance/name_validation.py", "names", "requested.ips and not role.allow_ip_sans", "False"),
         _test("test_engines_restrictions", "pki_request_outside_role_is_rejected"),
     ),
     Mutant(

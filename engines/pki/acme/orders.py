@@ -14,13 +14,13 @@ from cryptography import x509
 from holdfast.core.plugin import Caller, FeatureLevel, StorageView
 from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import issuance as signing
 from holdfast.engines.pki import keys, records
-from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki.acme import accounts, jws, store
 from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse
 from holdfast.engines.pki.acme.problems import Problem, malformed
 from holdfast.engines.pki.acme.store import Authorization, Order
+from holdfast.engines.pki.issuance import issuance_steps as signing
+from holdfast.engines.pki.issuance import name_validation as names
 from holdfast.engines.pki.records import Certificate
 from holdfast.engines.pki.role import ANY_KEY, SUBJECT, Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, Subject, SubjectAltNames

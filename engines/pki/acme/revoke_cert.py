@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import keys, ledger
-from holdfast.engines.pki import revocation as revoking
+from holdfast.engines.pki import keys
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse
 from holdfast.engines.pki.acme.problems import Problem, malformed
+from holdfast.engines.pki.revocation import ledger
+from holdfast.engines.pki.revocation import revocation_endpoints as revoking
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _REASONS = (0, 1, 2, 3, 4, 5, 6, 8, 9, 10)

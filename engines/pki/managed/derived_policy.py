@@ -11,10 +11,10 @@ from cryptography import x509
 
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate, parse_csr
 from holdfast.engines.pki import keys
+from holdfast.engines.pki.issuance.name_validation import decode_utf8_string, to_idna
 from holdfast.engines.pki.managed.fields import MONTHS_MAX
 from holdfast.engines.pki.managed.model import BITS_MAX, SELF, UNKNOWN, ManagedCertificate, Policy
 from holdfast.engines.pki.managed.policy_issuance import DN_NAMES
-from holdfast.engines.pki.name_validation import decode_utf8_string, to_idna
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 E = TypeVar("E", bound=x509.ExtensionType)

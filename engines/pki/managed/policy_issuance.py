@@ -14,12 +14,12 @@ from cryptography.x509.oid import ExtensionOID
 from holdfast.core.plugin import Caller, HandlerContext, StorageView
 from holdfast.core.plugin.helpers.crypto.x509_reader import is_issued_by, parse_certificate
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import issuance as signing
-from holdfast.engines.pki import issue_sign as issuing
 from holdfast.engines.pki import keys, records
-from holdfast.engines.pki import name_validation as names
 from holdfast.engines.pki import x509_builder as certificates
 from holdfast.engines.pki.effects import ISSUE
+from holdfast.engines.pki.issuance import issuance_steps as signing
+from holdfast.engines.pki.issuance import issue_sign as issuing
+from holdfast.engines.pki.issuance import name_validation as names
 from holdfast.engines.pki.managed.model import (
     SELF,
     UNKNOWN,

@@ -8,8 +8,9 @@ import msgspec
 
 from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
-from holdfast.engines.pki import encoding, ledger, records
+from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.records import Certificate
+from holdfast.engines.pki.revocation import ledger
 
 _PAGES = "taken/"
 _REVOKED = "revoked-certificate"

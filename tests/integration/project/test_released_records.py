@@ -27,9 +27,9 @@ GATED: dict[str, str] = {
     "core.plugin.obligations:Obligation": "`ObligationStore.save` writes the release's records below level 6",
     "core.tokens.batch:_PayloadWithIdentity": "`resolve_unstored_identity` returns None below level 6",
     "engines.pki.cluster_urls:ClusterUrls": "`write` rejects an override below level 6",
-    "engines.pki.freshness:Heartbeat": "max_staleness is rejected below level 6",
-    "engines.pki.ledger:RevocationPage.reasons": "`publish` drops a reason below level 6",
-    "engines.pki.ledger:SameSerial": "`publish` rejects such a certificate below level 6",
+    "engines.pki.revocation.freshness:Heartbeat": "max_staleness is rejected below level 6",
+    "engines.pki.revocation.ledger:RevocationPage.reasons": "`publish` drops a reason below level 6",
+    "engines.pki.revocation.ledger:SameSerial": "`publish` rejects such a certificate below level 6",
     "engines.pki.records:Certificate.reason": "`publish` drops a reason below level 6",
     "engines.pki.records:CrlSettings.max_staleness_s": "max_staleness is rejected below level 6",
     "engines.pki.records:Issuer.revocation_reason": "a reason is rejected below level 6",
@@ -59,9 +59,9 @@ SEPARATE: dict[str, str] = {
     "core.leases.repointing:_Progress": "local/repointed/, which the release does not list",
     "core.plugin.left_in_place:LeftInPlace": "local/left-in-place/, which is only displayed",
     "engines.transform.records:History": "history/, which only rejects values, and only for the key that it names",
-    "engines.pki.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",
-    "engines.pki.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
-    "engines.pki.reconciliation:Review": "upkeep/review, the cursor of a pass that is repeated at the next level",
+    "engines.pki.revocation.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",
+    "engines.pki.revocation.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
+    "engines.pki.issuers.reconciliation:Review": "upkeep/review, the cursor of a pass that is repeated at the next level",
     "core.restore.differences:Difference": "local/restore/difference/, which the release does not list",
 }
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""
@@ -86,8 +86,8 @@ NOT_STORED: set[str] = {
 """The new or changed types that are only messages, settings or values in memory."""
 
 MOVED: dict[str, str] = {
-    "engines.pki.ledger:RevocationPage": "engines.pki.revocation:RevocationPage",
-    "engines.pki.ledger:Revocations": "engines.pki.revocation:Revocations",
+    "engines.pki.revocation.ledger:RevocationPage": "engines.pki.revocation:RevocationPage",
+    "engines.pki.revocation.ledger:Revocations": "engines.pki.revocation:Revocations",
     "engines.ssh.authorities:Authority": "engines.ssh.engine:Authority",
 }
 """The release's name for each type that was moved or renamed."""

@@ -159,7 +159,7 @@ async def test_certificates_that_either_cluster_revoked_stay_on_the_crl(
     monkeypatch: pytest.MonkeyPatch, is_sharded: bool
 ) -> None:
     if is_sharded:
-        monkeypatch.setattr("holdfast.engines.pki.ledger.SHARDING_CHANGES_MIN", 1)
+        monkeypatch.setattr("holdfast.engines.pki.revocation.ledger.SHARDING_CHANGES_MIN", 1)
     sites = await Failover.start()
     london, paris = sites.london, sites.paris
     await london.ask("update", "sys/mounts/pki", {"type": "pki"})

@@ -7,8 +7,8 @@ import pytest
 from support.node.pki import crl, pki
 
 from holdfast.core.plugin import StorageView
-from holdfast.engines.pki import ledger, revocation
 from holdfast.engines.pki.encoding import read_serial
+from holdfast.engines.pki.revocation import ledger, revocation_endpoints
 
 CERTIFICATES = 60
 
@@ -28,7 +28,7 @@ async def test_new_writes_do_not_overtake_a_slow_queued_write(monkeypatch: pytes
     issued = [await node.ask("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(CERTIFICATES)]
     certificates = {response["serial_number"]: response["certificate"] for response in issued}
     slow, *others = certificates
-    record_revocation, slow_evaluations = revocation.record_revocation, []
+    record_revocation, slow_evaluations = revocation_endpoints.record_revocation, []
 
     async def record_slowly(view: StorageView, *arguments: Any) -> Any:
         record = await record_revocation(view, *arguments)
@@ -43,7 +43,7 @@ async def test_new_writes_do_not_overtake_a_slow_queued_write(monkeypatch: pytes
         for serial in serials:
             await node.ask("update", "pki/revoke", {"certificate": certificates[serial]})
 
-    monkeypatch.setattr(revocation, "record_revocation", record_slowly)
+    monkeypatch.setattr(revocation_endpoints, "record_revocation", record_slowly)
     await asyncio.gather(revoke(slow), revoke(*others))
     assert len(await crl(node)) == CERTIFICATES
     assert len(slow_evaluations) == 2

@@ -16,7 +16,7 @@ from support.core_node import CoreNode
 from support.node.pki import WEB, crl, issued, parsed, pki, work
 from support.samples.pki import request
 
-from holdfast.engines.pki import crl_encoding
+from holdfast.engines.pki.revocation import crl_encoding
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated
 
 
@@ -233,7 +233,7 @@ async def test_delta_crl_has_revocations_since_full_crl() -> None:
 
 
 async def test_revocations_span_many_pages(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.engines.pki.ledger.PAGE_SIZE", 2)
+    monkeypatch.setattr("holdfast.engines.pki.revocation.ledger.PAGE_SIZE", 2)
     node = await pki()
     serials = {(await issued(node)).serial_number for _ in range(5)}
     for serial in serials:

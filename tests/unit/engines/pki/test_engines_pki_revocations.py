@@ -13,7 +13,9 @@ from support.node.attention import edit_mount
 from support.node.pki import crl, crl_number, empty_pki, import_ca, issued, pki, run_periodic_work
 
 from holdfast.core.plugin import FeatureLevel
-from holdfast.engines.pki import crl_encoding, hierarchy, ledger, reconciliation, records
+from holdfast.engines.pki import records
+from holdfast.engines.pki.issuers import hierarchy, reconciliation
+from holdfast.engines.pki.revocation import crl_encoding, ledger
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 

@@ -12,9 +12,9 @@ from cryptography import x509
 from holdfast.core.plugin import Field, Texts
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of, is_allowed
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
-from holdfast.engines.pki import hierarchy
-from holdfast.engines.pki.ca_certificates import parse_ca
-from holdfast.engines.pki.name_validation import to_idna
+from holdfast.engines.pki.issuance.name_validation import to_idna
+from holdfast.engines.pki.issuers import hierarchy
+from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Issuer
 from holdfast.proto.errors import InvalidArgument
 

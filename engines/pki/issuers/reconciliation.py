@@ -19,8 +19,10 @@ from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.replicas import read_without_retries
 from holdfast.core.plugin.walking import walk
-from holdfast.engines.pki import encoding, freshness, hierarchy, ledger, records
+from holdfast.engines.pki import encoding, records
+from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import Certificate, Issuer, Record
+from holdfast.engines.pki.revocation import freshness, ledger
 from holdfast.proto.errors import FailedPrecondition
 
 UNKNOWN_CA = "no issuer of this mount signed it: import its CA's certificate and key, or revoke it at that CA"

@@ -16,10 +16,11 @@ from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Respons
 from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.helpers.crypto.x509_reader import hash_name_and_key, parse_certificate
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import freshness, keys, ledger, records
+from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import x509_builder as certificates
-from holdfast.engines.pki.ca_certificates import parse_ca
+from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Issuer
+from holdfast.engines.pki.revocation import freshness, ledger
 
 REQUEST: Mapping[str, Field] = {"request": Base64("The OCSP request, in DER.", bytes_max=10_000)}
 

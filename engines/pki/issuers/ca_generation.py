@@ -13,12 +13,12 @@ from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_names import extension_of
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
-from holdfast.engines.pki import ca_subject, encoding_levels, issuers, keys, name_constraints, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki import name_validation as names
+from holdfast.engines.pki import encoding_levels, keys, records
 from holdfast.engines.pki import x509_builder as certificates
-from holdfast.engines.pki.ca_certificates import parse_ca
-from holdfast.engines.pki.issuance import (
+from holdfast.engines.pki.issuance import name_constraints
+from holdfast.engines.pki.issuance import name_validation as names
+from holdfast.engines.pki.issuance.issuance_steps import (
     FORMAT,
     VALIDITY_FIELDS,
     check_unexpired,
@@ -30,7 +30,9 @@ from holdfast.engines.pki.issuance import (
     read_time,
     urls_of,
 )
-from holdfast.engines.pki.issue_sign import CSR, ISSUER
+from holdfast.engines.pki.issuance.issue_sign import CSR, ISSUER
+from holdfast.engines.pki.issuers import ca_subject, issuer_endpoints
+from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import ALWAYS_ERR, Certificate, Issuer, Key, Urls
 from holdfast.engines.pki.references import KEY_REFERENCE
 from holdfast.engines.pki.role import SUBJECT, check_signature_bits, flag
@@ -157,7 +159,7 @@ async def generate_root(ctx: HandlerContext, view: StorageView) -> Response:
     )
     plan = await ca_subject.preserve(view, plan, order=data["subject_order"])
     certificate = await ctx.compute(certificates.sign, plan, _self_signer(ctx, private))
-    issuer_id = await issuers.add(ctx, view, certificate, data["issuer_name"])
+    issuer_id = await issuer_endpoints.add(ctx, view, certificate, data["issuer_name"])
     issuer = (await records.resolve_issuer(view, issuer_id))[1]
     if ctx.like_vault:  # Vault signs a root's CRLs as it signed the root
         issuer = msgspec.structs.replace(issuer, revocation_algorithm=certificates.algorithm_of(certificate))
@@ -300,7 +302,7 @@ async def sign_self_issued(ctx: HandlerContext, view: StorageView) -> Response:
     if len(given) != 1:
         raise InvalidArgument("certificate must contain exactly one certificate", field="certificate")
     original = parse_certificate(given[0])
-    issuers.check_is_ca(original, "certificate")
+    issuer_endpoints.check_is_ca(original, "certificate")
     if original.issuer != original.subject:
         raise InvalidArgument(
             "given certificate is not self-issued: use sign-intermediate with a CSR instead", field="certificate"
@@ -380,7 +382,7 @@ async def _key(ctx: HandlerContext, view: StorageView) -> tuple[str, bytes]:
         )
     key_type = data["key_type"] or keys.DEFAULT_KEY_TYPE
     private = await ctx.generate(keys.new_key, key_type, keys.resolve_key_bits(key_type, data["key_bits"] or 0))
-    return await issuers.add_key(ctx, view, private, data["key_name"]), private
+    return await issuer_endpoints.add_key(ctx, view, private, data["key_name"]), private
 
 
 def _self_signer(ctx: HandlerContext, private: bytes) -> SigningCa:

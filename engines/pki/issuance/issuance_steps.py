@@ -14,15 +14,11 @@ from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.presentation import Format
-from holdfast.engines.pki import (
-    cluster_urls,
-    hierarchy,
-    keys,
-    name_constraints,
-    records,
-)
+from holdfast.engines.pki import cluster_urls, keys, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki.ca_certificates import parse_ca
+from holdfast.engines.pki.issuance import name_constraints
+from holdfast.engines.pki.issuers import hierarchy
+from holdfast.engines.pki.issuers.ca_certificates import parse_ca
 from holdfast.engines.pki.records import Certificate, Issuer, Urls
 from holdfast.engines.pki.role import Role
 from holdfast.engines.pki.x509_builder import CertificateTemplate, SigningCa, purposes, sign, usages

@@ -10,9 +10,11 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.replicas import RecordVersion, read_without_retries, version_of
-from holdfast.engines.pki import crl_encoding, freshness, hierarchy, ledger, records
-from holdfast.engines.pki.ledger import CLOCK_SKEW_S, Backdated, Revocations
+from holdfast.engines.pki import records
+from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import CrlSettings, Issuer
+from holdfast.engines.pki.revocation import crl_encoding, freshness, ledger
+from holdfast.engines.pki.revocation.ledger import CLOCK_SKEW_S, Backdated, Revocations
 from holdfast.engines.pki.x509_builder import CrlTemplate
 from holdfast.proto.errors import Unavailable
 

@@ -15,16 +15,11 @@ from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.replicas import read_without_retries
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.engines.pki import (
-    encoding,
-    issuers,
-    keys,
-    ledger,
-    reconciliation,
-    records,
-)
+from holdfast.engines.pki import encoding, keys, records
 from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
+from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation
 from holdfast.engines.pki.records import Certificate, Issuer
+from holdfast.engines.pki.revocation import ledger
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 _REASON_CODES = {reason.name: code for code, reason in ledger.REASONS.items()}
@@ -100,7 +95,7 @@ async def revoke_issuer(ctx: HandlerContext, view: StorageView) -> Response:
     by_id = await reconciliation.reconcile(view, ctx.now)
     obstacle = await reconciliation.publish_issuer(view, by_id, issuer, ctx.now)
     warnings = _warnings(obstacle, requested=reason, recorded=issuer.revocation_reason)
-    return Response(data=(await issuers.read(ctx, view)).data, warnings=warnings)
+    return Response(data=(await issuer_endpoints.read(ctx, view)).data, warnings=warnings)
 
 
 async def _read_reason(ctx: HandlerContext, view: StorageView) -> int:

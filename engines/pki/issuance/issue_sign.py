@@ -15,8 +15,8 @@ from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
-from holdfast.engines.pki import name_validation as names
-from holdfast.engines.pki.issuance import FORMAT, VALIDITY_FIELDS, sign_and_store
+from holdfast.engines.pki.issuance import name_validation as names
+from holdfast.engines.pki.issuance.issuance_steps import FORMAT, VALIDITY_FIELDS, sign_and_store
 from holdfast.engines.pki.references import ISSUER_REFERENCE
 from holdfast.engines.pki.role import (
     ANY_KEY,

@@ -27,18 +27,12 @@ from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339_of
-from holdfast.engines.pki import (
-    effects,
-    encoding_levels,
-    hierarchy,
-    keys,
-    ledger,
-    reconciliation,
-    records,
-)
+from holdfast.engines.pki import effects, encoding_levels, keys, records
 from holdfast.engines.pki import encoding as forms
-from holdfast.engines.pki.issuance import URLS, check_templates
+from holdfast.engines.pki.issuance.issuance_steps import URLS, check_templates
+from holdfast.engines.pki.issuers import hierarchy, reconciliation
 from holdfast.engines.pki.records import ALWAYS_ERR, ISSUERS_MAX, USAGES, Index, IndexEntry, Issuer, Key, Urls
+from holdfast.engines.pki.revocation import ledger
 from holdfast.engines.pki.x509_builder import SIGNATURE_ALGORITHMS
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument, NotFound
 

@@ -19,7 +19,8 @@ from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
 from holdfast.core.plugin.names import paced
-from holdfast.engines.pki import encoding, hierarchy, records
+from holdfast.engines.pki import encoding, records
+from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import Certificate, Issuer, Record
 
 PAGE_SIZE = 500

@@ -9,8 +9,8 @@ from __future__ import annotations
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.replicas import RecordVersion, is_secondary, version_of
 from holdfast.engines.pki import records
-from holdfast.engines.pki.ledger import CLOCK_SKEW_S
 from holdfast.engines.pki.records import CrlSettings, Record
+from holdfast.engines.pki.revocation.ledger import CLOCK_SKEW_S
 
 STALENESS_S_MIN = 300
 """The lowest max_staleness. It allows for the interval of the heartbeat and for clock skew."""

@@ -1,0 +1,1 @@
+"""Issuing certificates, and the checks of what they may contain."""

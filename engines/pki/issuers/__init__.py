@@ -1,0 +1,1 @@
+"""A mount's CAs: their certificates, keys and chains."""
