@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.prerequisites import require
+from support.prerequisites import is_available, require
 
 _MARKER = "loopback_only"
 
@@ -62,10 +62,9 @@ class _Receiver:
     def pytest_runtest_protocol(self, item: pytest.Item, nextitem: pytest.Item | None) -> bool | None:
         if not item.get_closest_marker(_MARKER):
             return None
-        try:
-            command = _namespace_command()
-        except pytest.skip.Exception:
+        if not all(map(is_available, ("unshare", "ip", "namespaces"))):
             return None
+        command = _namespace_command()
         item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
         call = pytest.CallInfo.from_call(lambda: self._receive(item, command), "call", reraise=KeyboardInterrupt)
         for report in [pytest.TestReport.from_item_and_call(item, call)] if call.excinfo else call.result:

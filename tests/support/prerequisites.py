@@ -64,6 +64,11 @@ def require(name: str) -> str:
     return found
 
 
+def is_available(name: str) -> bool:
+    """Return whether `require` finds a program."""
+    return _find(name) is not None
+
+
 def _find(name: str) -> str | None:
     if name == "root":
         return name if os.geteuid() == 0 else None
