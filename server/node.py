@@ -17,7 +17,6 @@ import structlog
 
 import holdfast
 from holdfast.cluster.clock import ClusterClock
-from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.fail_stop import fail_stop
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.cluster.leader_loop import LeaderLoop
@@ -32,17 +31,12 @@ from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
-from holdfast.cluster.snapshot.copies import copy_id, reason_for_sealing
-from holdfast.cluster.snapshot.distribution import Distribution
-from holdfast.cluster.snapshot.restore import Restorer
-from holdfast.cluster.snapshot.safety_copies import SafetyCopies
-from holdfast.cluster.snapshot.save import SnapshotMaker
-from holdfast.cluster.snapshot.spool import Spool
+from holdfast.cluster.snapshot.copies import reason_for_sealing
 from holdfast.core.assembly import Guards, Plugins
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.core import Core
-from holdfast.core.imports.state import STATE_PATH, Phase, decode_state
+from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.outbound.resources import resources
@@ -50,7 +44,6 @@ from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.binary.host import PluginHost
-from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
 from holdfast.core.restore.records import Declarations
@@ -67,21 +60,11 @@ from holdfast.gateways.common.health import HealthReport, HealthState, state_of
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
-from holdfast.gateways.grpc.autopilot_service import AutopilotService
 from holdfast.gateways.grpc.gateway import GrpcGateway
 from holdfast.gateways.grpc.health import GrpcHealth
-from holdfast.gateways.grpc.join_service import JoinService
-from holdfast.gateways.grpc.keys_service import KeysService
-from holdfast.gateways.grpc.kv_service import KvService
-from holdfast.gateways.grpc.logical_service import LogicalService
 from holdfast.gateways.grpc.operator_calls import Handle
-from holdfast.gateways.grpc.raft_service import RaftService
-from holdfast.gateways.grpc.replica_service import ReplicaService
-from holdfast.gateways.grpc.seal_provider_service import SealProviderService
-from holdfast.gateways.grpc.snapshot_service import SnapshotService
-from holdfast.gateways.grpc.sys_service import SysService
 from holdfast.gateways.vault.events import EventStreams
-from holdfast.proto.errors import Fatal, HoldfastError, NotLeader, Unavailable, Uninitialized
+from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import plugins
 from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
@@ -104,6 +87,7 @@ from holdfast.server.config import (
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
+from holdfast.server.grpc_methods import build_grpc_methods
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
 from holdfast.server.initialization.backups import has_lasting_target
@@ -119,6 +103,7 @@ from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded, s
 from holdfast.server.members.member_status import MemberStatus, MemberStatuses
 from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.peer_certificates import PeerCertificate
+from holdfast.server.plugin_gate import PluginGate
 from holdfast.server.process import identity
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.process.setup import DataFolder
@@ -132,7 +117,6 @@ from holdfast.server.requirements.host import Host
 from holdfast.server.requirements.members import MemberRequirements
 from holdfast.server.requirements.stored import StoredRequirements
 from holdfast.server.sealing import Sealing
-from holdfast.server.service.backup_target import BackupTargetMonitor
 from holdfast.server.service.checks import FailedCheck
 from holdfast.server.service.keep_alive import KeepAlive
 from holdfast.server.service.links import LinkMonitor
@@ -143,9 +127,7 @@ from holdfast.server.settings.comparison import SettingsComparison
 from holdfast.server.settings.copies import export_settings
 from holdfast.server.settings.initial import find_ignored
 from holdfast.server.settings.scopes import compute_digests
-from holdfast.server.snapshots.comparison import SnapshotComparer
-from holdfast.server.snapshots.loaded import LoadedSnapshots
-from holdfast.server.snapshots.schedule import SnapshotSchedule, target_of
+from holdfast.server.snapshots.node_snapshots import NodeSnapshots
 from holdfast.server.sys.capacity import capacity_mount
 from holdfast.server.sys.drill import DrillPaths
 from holdfast.server.sys.import_preflight import PreflightPaths
@@ -157,10 +139,8 @@ from holdfast.server.sys.metrics import MetricsRenderer, ObservingPaths, PublicM
 from holdfast.server.sys.providers import SealProviderPaths, name_differences
 from holdfast.server.sys.purge_hold import purge_hold_mount
 from holdfast.server.sys.raft import RaftPaths
-from holdfast.server.sys.safety_copies import safety_copy_mounts
 from holdfast.server.sys.seal import SealPaths
 from holdfast.server.sys.service_status import ServiceStatusPaths
-from holdfast.server.sys.snapshots import SnapshotPaths
 from holdfast.server.telemetry.cluster_gauges import AutopilotCollector
 from holdfast.server.telemetry.cluster_limits import observe_peer_calls, observe_raft_queues
 from holdfast.server.telemetry.http import MetricsServer
@@ -210,7 +190,9 @@ class Node:
         memory = self._data_dir / "refused-hsm-pin.json"
         self._hsm = None if config.hsm is None else Hsm(config.hsm, memory=memory)
         self._plugin_host = PluginHost(
-            binary_plugins.settings(config), read=self._read_plaintext, check=self._check_plugins_may_run
+            binary_plugins.settings(config),
+            read=lambda path: self._plugin_gate.read(path),  # built later
+            check=lambda: self._plugin_gate.check(),
         )
         self._plugins = plugins.load(config.plugins, self._hsm, self._plugin_host, config.aws.arn_of_path)
         self.fatal: asyncio.Future[Fatal] = asyncio.get_running_loop().create_future()
@@ -329,6 +311,7 @@ class Node:
             write_queues=self._write_queues,
             on_role_change=self._replication_role_changed,
         )
+        self._plugin_gate: PluginGate = PluginGate(self._raft, self._consensus, self._replication, self._barrier)
         self._feature_level = FeatureLevelManager(self._raft, self._network, self._replication, runtime)
 
     def _plan_leader_work(self) -> None:
@@ -401,67 +384,22 @@ class Node:
 
     def _prepare_snapshots(self) -> None:
         """Set up saving, restoring and scheduling snapshots."""
-        config, runtime = self._config, self._runtime
-        self._snapshots = SnapshotMaker(
-            self._raft,
-            node_id=config.node_id,
-            version=holdfast.__version__,
-            runtime=runtime,
-            requests_waiting=lambda: self._interceptor.in_flight > 0,
-        )
-        self._distribution = Distribution(
-            self._raft,
-            self._network,
-            Spool(self._data_dir / "restore"),
-            node_id=config.node_id,
-            runtime=self._local_runtime,
-        )
-        self._safety_copies = SafetyCopies(
-            self._raft,
-            self._network,
-            self._snapshots,
-            self._distribution,
-            data_dir=self._data_dir,
-            node_id=config.node_id,
+        self._snapshots = NodeSnapshots(
+            self._config,
+            raft=self._raft,
+            consensus=self._consensus,
+            network=self._network,
+            seal=self._seal,
             barrier=self._barrier,
-            check_disk_space=self._disk.check_here,
+            replication=self._replication,
+            declarations=Declarations(self._upkeep.engines, self._upkeep.methods),
+            disk=self._disk,
+            metrics=self._metrics,
+            gate=self._initialization_gate,
+            requests_waiting=lambda: self._interceptor.in_flight > 0,
+            runtime=self._runtime,
+            local_runtime=self._local_runtime,
         )
-        comparer = SnapshotComparer(
-            Declarations(self._upkeep.engines, self._upkeep.methods),
-            lambda: Transaction(self._raft, self._barrier()),
-            runtime,
-        )
-        self._restorer = Restorer(
-            self._raft,
-            self._consensus,
-            self._seal,
-            self._distribution,
-            node_id=config.node_id,
-            check_writes=self._replication.fence.check_writes,
-            safety_copies=self._safety_copies,
-            compare=comparer.compare,
-        )
-        self._schedule: SnapshotSchedule | None = None
-        self._backup_target: BackupTargetMonitor | None = None
-        self._snapshot_target = None
-        if config.snapshots is not None:
-            self._snapshot_target = target = target_of(config.snapshots)
-            self._backup_target = BackupTargetMonitor(target, lambda: not (self.sealed or self._replication.in_drill()))
-            self._schedule = SnapshotSchedule(
-                config.snapshots,
-                target,
-                folder=self._data_dir / "backup",
-                maker=self._snapshots,
-                consensus=self._consensus,
-                seal=self._seal,
-                metrics=self._metrics,
-                check_disk_space=self._disk.check_here,
-                in_drill=self._replication.in_drill,
-                is_initializing=self._initialization_gate.is_pending,
-                copy_id=lambda: copy_id(self._raft.state, self._raft.lineage),
-                runtime=runtime,
-            )
-        self._loaded_snapshots = LoadedSnapshots(self._seal, self._distribution, self._schedule, runtime)
 
     def _make_leader_loops(self) -> None:
         """Create the loops that run the leader's background jobs after `start`."""
@@ -485,8 +423,7 @@ class Node:
             loop("certificates", self._certificates.step),
             loop("certificate files", self._certificates.reload_if_changed),
             loop("versions", self._replication.unless_secondary(self._versions.step)),
-            loop("loaded snapshots", self._loaded_snapshots.step),
-            loop("safety copies", self._safety_copies.step),
+            *self._snapshots.loops(loop),
             loop("feature level", self._feature_level.step),
             loop("API address", ApiAddressUpdater(self._config, self._raft, self._network).step),
             loop("new clients", self._replication.unless_secondary(self._clients.collector.turn, shared=False)),
@@ -496,10 +433,6 @@ class Node:
             loop("plugin files", binary_plugins.Manifest(self._data_dir, self._raft, self._barrier).step),
             *self._upkeep.loops(loop),
         ]
-        if self._schedule is not None:
-            self._loops.append(loop("snapshots", self._schedule.step))
-        if self._backup_target is not None:
-            self._loops.append(loop("backup target", self._backup_target.step))
         if self._peer_certificate is not None:
             renew = partial(self._peer_certificate.step, self._use_renewed_certificate)
             self._loops.append(loop("peer certificate", renew))
@@ -514,7 +447,7 @@ class Node:
         """Create the loop by which a new cluster initializes itself."""
         join = self._automatic_join
         self._survey = Survey(
-            self._config, raft=self._raft, network=self._network, join=join, target=self._snapshot_target
+            self._config, raft=self._raft, network=self._network, join=join, target=self._snapshots.target
         )
         self._lone_founder = LoneFounderMonitor(self._consensus, self._survey)
         if self._config.initialize is not None:
@@ -660,7 +593,7 @@ class Node:
         self._metrics.add_collector(ServiceCollector(self._service.summarize, self._failed_checks))
 
     def _failed_checks(self) -> tuple[FailedCheck, ...]:
-        backups = [] if self._backup_target is None else self._backup_target.failures()
+        backups = self._snapshots.failures()
         return (*self._links.failures(), *self._certificates.failures(), *backups, *self._lone_founder.failures())
 
     def _service_changed(self) -> None:
@@ -702,7 +635,7 @@ class Node:
                 bootstrap=self._bootstrap,
                 health=self._health,
                 settle=lambda: self._service.settle(),
-                reminder=lambda: f"{self._feature_level.reminder()} {self._safety_copies.reminder()}".strip(),
+                reminder=lambda: f"{self._feature_level.reminder()} {self._snapshots.safety_copies.reminder()}".strip(),
                 differing_settings=self._settings.list_names,
                 differing_providers=lambda: name_differences(self._sealing.providers.differences),
                 ignored_settings=lambda: self._ignored_settings,
@@ -760,9 +693,8 @@ class Node:
                 query_member=self._statuses.query,
                 like_vault=self._like_vault,
             ).mounts(),
-            *SnapshotPaths(self._restorer, self._schedule).mounts(),
-            *safety_copy_mounts(self._safety_copies),
-            *kv_mounts(self._loaded_snapshots, PathFilters(self._replication, consensus, self._barrier).check_transfer),
+            *self._snapshots.mounts(),
+            *kv_mounts(self._snapshots.loaded, PathFilters(self._replication, consensus, self._barrier).check_transfer),
             *ObservingPaths(
                 self._config,
                 self._metrics_renderer,
@@ -790,14 +722,14 @@ class Node:
                 consensus=consensus,
                 barrier=self._barrier,
                 replication=self._replication,
-                snapshots=self._loaded_snapshots,
+                snapshots=self._snapshots.loaded,
                 event=self._auditing.event,
                 runtime=runtime,
             ).mounts(),
             *self._replication.mounts(
                 operation_tokens,
                 self._seal,
-                self._safety_copies,
+                self._snapshots.safety_copies,
                 self._auditing,
                 Declarations(self._upkeep.engines, self._upkeep.methods),
             ),
@@ -913,24 +845,18 @@ class Node:
             self._config.node_id,
             handle=self._handle,
             allowed=self._core.allowed,
-            maker=self._snapshots,
-            distribution=self._distribution,
+            maker=self._snapshots.maker,
+            distribution=self._snapshots.distribution,
             feature_level=lambda: self._raft.state.feature_level,
         )
-        methods = services.methods(
-            {
-                "KvService": KvService(self._handle, self._core.authenticate, self._core.read_all, self._watches),
-                "LogicalService": LogicalService(self._handle, self._core.authenticate),
-                "RaftService": RaftService(self._handle),
-                "JoinService": JoinService(self._handle, self._joining.api_ca),
-                "SnapshotService": SnapshotService(self._handle, snapshots),
-                "SealProviderService": SealProviderService(self._handle),
-                "KeysService": KeysService(self._handle),
-                "AutopilotService": AutopilotService(self._handle),
-                "ReplicaService": ReplicaService(self._consensus),
-                "SysService": SysService(self._handle),
-            },
-            self._grpc_health,
+        methods = build_grpc_methods(
+            self._handle,
+            core=self._core,
+            watches=self._watches,
+            joining=self._joining,
+            consensus=self._consensus,
+            snapshots=snapshots,
+            health=self._grpc_health,
         )
         self._app = build_client_app(
             self._config,
@@ -993,26 +919,6 @@ class Node:
             check_read(key)
         return self._raft.state.get(key)
 
-    def _read_plaintext(self, path: str) -> bytes | None:
-        barrier = self._barrier()
-        key = barrier.physical(path)
-        record = self._raft.state.get(key)
-        return None if record is None else barrier.decrypt(key, record.value)
-
-    def _check_plugins_may_run(self) -> int:
-        """Return the leader's term. Raise unless this node is the unsealed leader of an active cluster."""
-        state = decode_state(self._read_plaintext(STATE_PATH))
-        if not (term := self._consensus.leader_term()):
-            raise NotLeader("plug-ins run only on the leader: retry the request")
-        if self._replication.in_drill():
-            raise rejected_in_drill("runs no binary plug-ins")
-        if current_permit() is None:
-            state.check_activated()
-        if self._replication.state_tracker.closed:
-            raise Unavailable("this cluster is a DR secondary, and runs no plug-ins: use the primary")
-        self._replication.fence.check_writes()
-        return term
-
     async def _like_vault(self, ctx: ActionContext) -> bool:
         return ctx.request.lenient and await self._core.inspector.is_vault_mode()
 
@@ -1048,9 +954,7 @@ class Node:
         self._seal.on_change(self._seal_changed)
         self._sealing.start()
         self._watches.start()
-        self._distribution.start()
-        if self._schedule is not None:
-            self._schedule.start()
+        self._snapshots.start()
         for loop in self._loops:
             loop.start()
         self._loop_lag.start()
@@ -1115,15 +1019,13 @@ class Node:
             await loop.stop()
         await self._upkeep.stop()
         await self._plugin_host.stop()
-        self._loaded_snapshots.stop()
-        if self._schedule is not None:
-            self._schedule.stop()
+        self._snapshots.stop()
         await self._sealing.stop()
         await self._seal.close()
         if self._hsm is not None:
             await self._hsm.stop()
         await self._auditing.stop()
-        await self._distribution.stop()
+        await self._snapshots.distribution.stop()
         await self._replication.stop()
         await self._raft.stop()
         await self._network.stop()

@@ -59,9 +59,9 @@ SEPARATE: dict[str, str] = {
     "core.leases.repointing:_Progress": "local/repointed/, which the release does not list",
     "core.plugin.left_in_place:LeftInPlace": "local/left-in-place/, which is only displayed",
     "engines.transform.records:History": "history/, which only rejects values, and only for the key that it names",
-    "engines.pki.revocation.freshness:Floor": "upkeep/floor, which applies only to the revision of the index that it names",
+    "engines.pki.revocation.freshness:Floor": "upkeep/floor, which applies only to the index revision that it names",
     "engines.pki.revocation.ledger:Backdated": "upkeep/backdated/, which only adds entries to delta CRLs",
-    "engines.pki.issuers.reconciliation:Review": "upkeep/review, the cursor of a pass that is repeated at the next level",
+    "engines.pki.issuers.reconciliation:Review": "upkeep/review, the cursor of a pass that the next level repeats",
     "core.restore.differences:Difference": "local/restore/difference/, which the release does not list",
 }
 """The new types that are stored at any level, each with its path and the reason why the release can ignore it."""

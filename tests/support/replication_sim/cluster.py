@@ -143,8 +143,8 @@ class SimulatedNode(Node):
             self._config.node_id,
             handle=self._handle,
             allowed=self._core.allowed,
-            maker=self._snapshots,
-            distribution=self._distribution,
+            maker=self._snapshots.maker,
+            distribution=self._snapshots.distribution,
         )
 
     def _on_fatal(self, error: Fatal) -> None:
@@ -379,7 +379,7 @@ class Cluster:
     @property
     def restoring(self) -> bool:
         """Whether a snapshot restore is in progress."""
-        return self.node is not None and self.node._restorer._lock.locked()
+        return self.node is not None and self.node._snapshots.restorer._lock.locked()
 
     @property
     def data_epoch(self) -> str:

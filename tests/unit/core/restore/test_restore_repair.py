@@ -352,7 +352,7 @@ def test_unreadable_lease_is_reported_and_hides_no_other() -> None:
 @pytest.mark.parametrize("skip", [False, True])
 def test_no_credential_is_issued_after_the_comparison(skip: bool) -> None:
     async def test(servers: Servers, snapshot: bytes, site: Site) -> None:
-        restorer = site.cluster.running_node()._restorer
+        restorer = site.cluster.running_node()._snapshots.restorer
         compare = restorer._compare
 
         async def compare_and_issue(*arguments: Any) -> Any:

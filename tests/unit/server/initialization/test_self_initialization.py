@@ -150,7 +150,7 @@ async def test_initialization_continues_as_each_cause_is_fixed(tmp_path: Path) -
         assert not (await nodes.wait_advice(0, "provider fails"))["initialized"]
         (tmp_path / "moved").rename(tmp_path / "age")
         await nodes.wait_advice(0, "the request user failed")
-        await nodes.running[0]._schedule.step()
+        await nodes.running[0]._snapshots.schedule.step()
         assert not (tmp_path / "backups").exists()
         pki.replace_file(password_file, b"correct horse", mode=0o600)
         await nodes.check_finished()
@@ -269,7 +269,7 @@ async def test_stored_keys_unseal_and_follow_a_rekey(tmp_path: Path, *, verify: 
         await nodes.check_finished()
         await rekey(backup=True)
         snapshot = tmp_path / "snapshot"
-        snapshot.write_bytes(b"".join([part.data async for part in nodes.running[0]._snapshots.make()]))
+        snapshot.write_bytes(b"".join([part.data async for part in nodes.running[0]._snapshots.maker.make()]))
         await nodes.call("sys/seal", "update")
         assert decrypt(read_unseal_keys(snapshot).keys[0]) == await fetch_key()
         assert not (await nodes.call("sys/unseal", "update", key=await fetch_key()))["sealed"]
@@ -289,5 +289,5 @@ async def test_new_cluster_keeps_backups_of_another(tmp_path: Path) -> None:
         await nodes.start(0, snapshots={"target": "backups", "keep": 1, "keep_for": "1s"})
         await nodes.call("sys/init", "update")
         await nodes.wait_status(0, lambda _: len(list(foreign.parent.glob("*.hfsnap"))) == 2)
-        await nodes.running[0]._schedule._remove_old(just_saved="")
+        await nodes.running[0]._snapshots.schedule._remove_old(just_saved="")
     assert foreign.read_text() == "old"

@@ -60,7 +60,7 @@ def test_copy_has_every_write_acknowledged_before_the_restore() -> None:
     async def test(london: Site) -> None:
         await london.put("night")
         night, acknowledged = await save(london), []
-        copies_of_node = london.cluster.running_node()._safety_copies
+        copies_of_node = london.cluster.running_node()._snapshots.safety_copies
         write_file = copies_of_node._write_file
 
         async def write() -> None:
@@ -94,7 +94,7 @@ def test_command_stops_if_the_copy_fails_unless_overridden(command: str) -> None
 
         full = OSError(errno.ENOSPC, "No space left on device")
         with mock.patch.object(
-            paris.cluster.running_node()._safety_copies._spool, "check_disk_space", side_effect=full
+            paris.cluster.running_node()._snapshots.safety_copies._spool, "check_disk_space", side_effect=full
         ):
             with pytest.raises(FailedPrecondition, match=r"No space left.*-skip-safety-copy"):
                 await run()
