@@ -14,14 +14,15 @@ import os
 import secrets
 import signal
 from collections.abc import Callable, Iterator, Mapping
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from holdfast.client.agent import files
+from holdfast.client.agent import background, files
 from holdfast.client.agent.blocks import invalid_configuration
-from holdfast.client.agent.change_signal import ChangeSignal
+from holdfast.client.agent.change_signal import SIGNAL_CHECK_S, ChangeSignal
 from holdfast.client.agent.commands import Commands
 from holdfast.client.agent.health import Health
 from holdfast.client.agent.login import Login
@@ -29,7 +30,7 @@ from holdfast.client.agent.outputs import Outputs
 from holdfast.client.agent.own_token import OwnToken
 from holdfast.client.agent.persistence import PersistentCache
 from holdfast.client.agent.program import Child, connection_variables
-from holdfast.client.agent.schedule import Backoff, Retry, Settling, State
+from holdfast.client.agent.schedule import OVERDUE_S, Backoff, Retry, Settling, State
 from holdfast.client.agent.secrets import Secrets
 from holdfast.client.agent.settings import AgentSettings, Sink
 from holdfast.client.agent.templates import AgentTemplate, TemplateFailed
@@ -47,6 +48,8 @@ if TYPE_CHECKING:
     from holdfast.client.agent.proxy.proxy import Proxy
 
 log = logging.getLogger("holdfast.agent")
+
+T = TypeVar("T")
 
 WAIT_S_MAX = 60.0
 """The maximum retry backoff, and the longest the loop sleeps before it checks the clock, in seconds."""
@@ -157,7 +160,13 @@ class Agent:
             self._client.close()
             raise invalid_configuration(problems)
         self._outputs = Outputs(
-            templates, self._secrets, settings, backoff=backoff, clock=clock, in_vault_mode=self._in_vault_mode
+            templates,
+            self._secrets,
+            settings,
+            backoff=backoff,
+            clock=clock,
+            in_vault_mode=self._wait_for_vault_mode,
+            wait_for=self._wait_for,
         )
         self._commands = Commands(settings.templates, self._command_environment, self._wakeup.set)
         self._needs_certificate = settings.skip_verify
@@ -176,6 +185,10 @@ class Agent:
         """For each reload that the program has yet to get: its last command, and whether a file changed."""
         self._health = Health()
         self._began_s = clock()
+        self._has_stalled = False
+        """A step of this iteration was slow, and the results that arrived meanwhile are yet to be rendered."""
+        self._exit_error: HoldfastError | None = None
+        """A login's error during such a step, if the agent is configured to exit on it."""
         self._pending_sinks: list[Sink] = []
         self._files_changed = False
         self._interruptible = False
@@ -201,6 +214,7 @@ class Agent:
                 self._listen()
                 return self._until_stopped()
             finally:
+                self._has_token = False  # ends the renewals
                 self._service_manager.notify_stopping()
                 self._commands.finish()
                 if self._child is not None:
@@ -251,6 +265,26 @@ class Agent:
         finally:
             self._interruptible = False
 
+    def _wait_for(self, step: Callable[[], T]) -> T:
+        """Run a step that may stall, such as a file write. Meanwhile, keep the token and the leases alive."""
+        overdue_s = self._clock() + OVERDUE_S
+        result = background.start(step, lambda: None)
+        while wait([result], SIGNAL_CHECK_S).not_done:
+            if self._has_token and self._exit_error is None and not self._exits_when_complete:
+                self._keep_inputs()
+            if self._clock() >= overdue_s:
+                self._update_health([max(state, State.STALE) for state in self._health.templates])
+        return result.result()
+
+    def _keep_inputs(self) -> None:
+        self._has_stalled = True
+        try:
+            self._keep_token()
+        except HoldfastError as error:
+            self._exit_error = error
+        if self._token.input.state(self._clock()) <= State.STALE:
+            self._secrets.begin()
+
     def _until_stopped(self) -> int:
         while True:
             self._wakeup.clear()
@@ -284,6 +318,8 @@ class Agent:
         if self._child is not None and (ended := self._child.exit_code) is not None:
             log.info("the program exited with code %d", ended)
             return ended
+        if self._exit_error is not None:
+            raise self._exit_error
         if self._reload_requested:
             self._reload_requested = False
             with self._service_manager.reloading() if self._reported_status else contextlib.nullcontext():
@@ -291,14 +327,22 @@ class Agent:
             self._retry_all()
         self._follow_tls_files()
         self._began_s = self._clock()
+        self._has_stalled = False
         try:
             self._maintain()
         except _Stopped:
             self._wakeup.set()
             return None
-        self._update_health()
+        self._update_health(self._outputs.states())
         is_complete = max([self._health.login, *self._health.templates]) <= State.STALE and not self._pending_sinks
-        return 0 if self._settings.once and self._child is None and is_complete and self._commands.is_idle else None
+        if not (self._exits_when_complete and is_complete):
+            return None
+        self._commands.finish()  # without further requests, whose failure would keep the agent from exiting
+        return 0
+
+    @property
+    def _exits_when_complete(self) -> bool:
+        return self._settings.once and self._child is None
 
     def _maintain(self) -> None:
         """Do the work that is due. Raises HoldfastError if the agent is configured to exit on a failure."""
@@ -341,12 +385,12 @@ class Agent:
         self._secrets.retry()
         self._outputs.check_all()
 
-    def _update_health(self) -> None:
+    def _update_health(self, templates: list[State]) -> None:
         login = self._token.input.state(self._clock()) if self._wants_token else State.CURRENT
         if self._connection_retry.failures or self._sink_retry.failures:
             login = State.FAILED
         best = State.CURRENT if self._has_token else State.PENDING
-        self._health = Health(login, [max(state, best) for state in self._outputs.states()])
+        self._health = Health(login, [max(state, best) for state in templates])
         if self._proxy is not None:
             self._proxy.health = self._health
 
@@ -373,6 +417,8 @@ class Agent:
 
     def _next_s(self) -> float:
         """Return the clock time of the next scheduled work."""
+        if self._has_stalled:
+            return self._clock()
         token = self._token.input
         times = [self._clock() + WAIT_S_MAX, self._connection_retry.due_s, self._reload.due_s]
         if self._wants_token and (token.value is not None or not self._connection_retry.failures):
@@ -438,7 +484,7 @@ class Agent:
         """With `tls_skip_verify`, trust the certificate that a node presents now. Raises Unavailable."""
         if not self._needs_certificate or not self._wants_token:
             return
-        config = trust_presented_certificate(self._config)
+        config = self._wait_for(partial(trust_presented_certificate, self._config))
         self._needs_certificate = False
         if config != self._client_config:
             self._replace_client(config, self._client.token)
@@ -492,6 +538,9 @@ class Agent:
                 log.warning("template.wait is ignored, because the cluster is not in Vault mode")
         return bool(self._vault_mode)
 
+    def _wait_for_vault_mode(self) -> bool:
+        return self._wait_for(self._in_vault_mode) if self._vault_mode is None else self._vault_mode
+
     # --- cache.persist
 
     def _owner(self) -> list[Any]:
@@ -504,14 +553,13 @@ class Agent:
         if self._persistent is None or self._inherited is not None or (self._wants_token and not self._client.token):
             return
         cache = None if self._proxy is None else self._proxy.cache
-        self._persistent.save(
-            {
-                "owner": self._owner(),
-                "token": self._client.token,
-                "secrets": self._secrets.export(self._unix_offset_s),
-                "responses": [] if cache is None else cache.export(self._unix_offset_s),
-            }
-        )
+        state = {
+            "owner": self._owner(),
+            "token": self._client.token,
+            "secrets": self._secrets.export(self._unix_offset_s),
+            "responses": [] if cache is None else cache.export(self._unix_offset_s),
+        }
+        self._wait_for(partial(self._persistent.save, state))
 
     def _take_over(self) -> None:
         """Continue with the token and the leases that an earlier agent saved, if valid. Raises HoldfastError."""
@@ -571,11 +619,11 @@ class Agent:
         if self._sink_retry.failures and self._clock() < self._sink_retry.due_s:
             return
         problem = None
-        for sink in list(self._pending_sinks):
+        pending = self._pending_sinks  # a login during a slow write starts a new list
+        for sink in list(pending):
             try:
-                with self._allow_interrupt():
-                    self._write_sink(sink)
-                self._pending_sinks.remove(sink)
+                self._write_sink(sink)
+                pending.remove(sink)
             except HoldfastError as error:
                 problem = error
         if problem is None:
@@ -590,10 +638,10 @@ class Agent:
         text = self._client.token
         if sink.wrap_ttl_s:
             config = dataclasses.replace(self._client_config, token=text, wrap_ttl_s=sink.wrap_ttl_s)
-            with Client(config) as client:
-                wrapped = client.logical.write("sys/wrapping/wrap", {"token": text}).wrap_info
+            with self._allow_interrupt(), Client(config) as client:
+                wrapped = self._wait_for(partial(client.logical.write, "sys/wrapping/wrap", {"token": text})).wrap_info
             text = json.dumps(wrapped)
-        files.write(Path(sink.path), text, mode=sink.mode, user=sink.user, group=sink.group)
+        self._wait_for(partial(files.write, Path(sink.path), text, mode=sink.mode, user=sink.user, group=sink.group))
 
     # --- templates
 
@@ -608,13 +656,14 @@ class Agent:
     def _run_commands(self) -> None:
         """Start the commands of the changed files, once the secrets that change with them have arrived."""
         for spec in self._commands.collect():
-            if self._settings.exits and not self._settings.once and self._in_vault_mode():
+            if self._settings.exits and not self._settings.once and self._wait_for_vault_mode():
                 self._failed(TemplateFailed(f"the command for {spec.destination} failed."), 1)
         variables = self._outputs.variables
         is_wanted = self._files_changed or self._commands.can_start or variables != self._variables
-        if self._settings.once and self._child is None and State.PENDING in self._outputs.states():
+        if self._exits_when_complete and State.PENDING in self._outputs.states():
             is_wanted = False  # a command may need all files, and runs only once
-        if not self._reload.admits(self._clock(), is_wanted=is_wanted, is_settling=self._secrets.is_settling):
+        is_settling = self._has_stalled or self._secrets.is_settling
+        if not self._reload.admits(self._clock(), is_wanted=is_wanted, is_settling=is_settling):
             return
         last_command = self._commands.start()
         if self._child is not None and self._child.has_started:

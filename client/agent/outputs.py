@@ -6,6 +6,7 @@ import logging
 import math
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from holdfast.client.agent import files
@@ -61,7 +62,10 @@ class Update:
 
 
 class Outputs:
-    """The templates' files and variables. A template that fails or waits affects no other."""
+    """The templates' files and variables. A template that fails or waits affects no other.
+
+    wait_for: runs work that may stall, while the secrets are still renewed.
+    """
 
     def __init__(
         self,
@@ -72,6 +76,7 @@ class Outputs:
         backoff: Backoff,
         clock: Callable[[], float],
         in_vault_mode: Callable[[], bool],
+        wait_for: Callable[[Callable[[], None]], None],
     ) -> None:
         self._outputs = [
             _Output(template, Retry(backoff), Quiescence(*template.spec.wait_s) if template.spec.wait_s else None)
@@ -81,6 +86,7 @@ class Outputs:
         self._settings = settings
         self._clock = clock
         self._in_vault_mode = in_vault_mode
+        self._wait_for = wait_for
         self._check_at_s = -math.inf
         self._extra_files = ExtraFiles()
         self._settling = Settling()
@@ -127,7 +133,8 @@ class Outputs:
         rendered = self._render_affected()
         self._secrets.end(all_filled=all(output.rendering is not None for output in self._outputs))
         admitted = self._admit([output for output in self._outputs if output in rendered or output.is_held])
-        self._write(admitted, update)
+        if admitted:
+            self._wait_for(partial(self._write, admitted, update))
         for output in self._outputs:
             if output in rendered or output in admitted:
                 self._record_result(output, update)

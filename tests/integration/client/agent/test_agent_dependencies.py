@@ -14,6 +14,7 @@ import requests
 from support.running import Running, eventually, own_cluster
 from support.servers.postgres import Postgres, postgres
 
+from holdfast.client.agent.secrets import Secrets
 from holdfast.client.local import free_ports
 from holdfast.client.sync import Client
 
@@ -114,6 +115,30 @@ def test_other_secrets_stay_current(
             admin.kv.put("app", {"value": "new"})
             eventually(lambda: (tmp_path / "value").read_text() == "new", "the KV change is written")
         admin.logical.write(f"{mount}/config/failing", database.config)
+
+
+def test_renewal_at_an_unreachable_database_is_retried(running: Running, database: Postgres) -> None:
+    now_s = 0.0
+    with running.client() as admin, socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        prepare(admin, database, "outage")
+        role = {"db_name": "failing", "creation_statements": [CREATE], "default_ttl": "1h"}
+        admin.logical.write("outage/roles/failing", role)
+        clocks = {"clock": lambda: now_s, "wall_clock": lambda: now_s}
+        secrets = Secrets(admin, **clocks, news=lambda: None, interval_s=300, renew_at=0.9)
+        login = secrets.secret("outage/creds/failing")["Data"]
+        secrets.end(all_filled=True)
+        url = database.url.replace(str(database.port), str(closed.getsockname()[1]))
+        admin.logical.write(
+            "outage/config/failing", {**database.config, "connection_url": url, "verify_connection": False}
+        )
+        now_s = 2500
+        assert secrets.renew() == []
+        assert secrets.failure().remaining_s > 1000
+        admin.logical.write("outage/config/failing", database.config)
+        now_s = 2600
+        assert (secrets.renew(), secrets.failure()) == ([], None)
+        assert secrets.secret("outage/creds/failing")["Data"] == login
 
 
 @pytest.mark.mode_difference("agent's deleted secrets")

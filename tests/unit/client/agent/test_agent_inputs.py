@@ -4,8 +4,10 @@ import itertools
 import os
 import threading
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from support.running import eventually
@@ -249,3 +251,60 @@ def test_removed_destination_is_written_again(tmp_path: Path) -> None:
     (tmp_path / "a").unlink()
     cluster.run(agent, 60)
     assert (tmp_path / "a").read_text() == "s"
+
+
+@pytest.mark.parametrize(
+    ("message", "text"),
+    [
+        ("the engine failed to renew the lease (UNAVAILABLE: down): check its external system", "x1"),
+        ("the engine failed to renew the lease (INVALID_ARGUMENT): check its external system", "x1"),
+        ("the lease has ended because its token expired or was revoked", "x0"),
+    ],
+)
+def test_lease_outlives_a_failure_of_its_engine(tmp_path: Path, message: str, text: str) -> None:
+    cluster = Cluster(**{"db/failing": lease(120), "db/login": numbered_leases(), RENEW: FailedPrecondition(message)})
+    agent = cluster.agent(passwords(tmp_path / "a", "failing", "login"))
+    settle(agent)
+    cluster.answers["db/failing"] = Unavailable("down")
+    cluster.run(agent, 400)
+    assert (tmp_path / "a").read_text() == text
+
+
+def test_exit_after_auth_sends_no_request_once_the_files_are_written(tmp_path: Path) -> None:
+    cluster = Cluster(**{"db/static": static("s")})
+    agent = cluster.agent(passwords(tmp_path / "a", "static", command=f"touch {tmp_path}/ran"), exit_after_auth=True)
+    assert settle(agent, "commands") == 0
+    assert (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize("step", ["file", "sink", "wrapping", "mode", "certificate"])
+def test_stalled_step_delays_no_renewal_and_is_reported(tmp_path: Path, step: str) -> None:
+    answers = {"db/up": lease(90), RENEW: lease(90), RENEW_SELF: token(90), "sys/wrapping/wrap": static("")}
+    cluster = Cluster(login=token(90), **answers)
+    sink = {"type": "file", "wrap_ttl": "1m", "config": {"path": f"{tmp_path}/token"}}
+    template = passwords(tmp_path / "a", "up", wait={"min": "1s", "max": "2s"})
+    agent = cluster.agent(template, auto_auth=AUTO_AUTH | {"sink": sink})
+
+    def stall(*_arguments: object, **_options: object) -> object:
+        cluster.now = 61
+        eventually(lambda: cluster.count(RENEW) and cluster.count(RENEW_SELF), "the token and the lease are renewed")
+        eventually(lambda: agent._health.templates == [State.STALE], "the stall is reported")
+        return {"wrapping": static(""), "certificate": agent._client_config}.get(step, False)
+
+    stalled = {
+        "file": mock.patch("os.fsync", stall),
+        "sink": mock.patch("os.fsync", stall),
+        "wrapping": mock.patch.dict(cluster.answers, {"sys/wrapping/wrap": stall}),
+        "mode": mock.patch.object(agent, "_ask_vault_mode", stall),
+        "certificate": mock.patch("holdfast.client.agent.agent.trust_presented_certificate", stall),
+    }
+    with mock.patch("holdfast.client.agent.agent.Client", return_value=nullcontext(cluster.client)):
+        settle(agent)
+        (tmp_path / ("a" if step == "file" else "token")).unlink()
+        agent._pending_sinks = list(agent._settings.sinks)
+        agent._vault_mode = None if step == "mode" else False
+        agent._needs_certificate = step == "certificate"
+        agent._outputs.check_all()
+        with stalled[step]:
+            settle(agent)
+    assert (cluster.now, agent._health.is_current) == (61, True)
