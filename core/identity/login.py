@@ -130,15 +130,16 @@ def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict
 async def _with_external_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
     login_groups = [group.id for group in await directory.groups_of_aliases(accessor, names)]
     present = [group for group in [await directory.group(id_) for id_ in entity.groups] if group is not None]
-    of_mount = [
+    # No mount can report a group that lost its alias, so a login to any mount ends that membership.
+    replaced = [
         group.id
         for group in present
-        if group.type is GroupType.EXTERNAL and group.alias is not None and group.alias.mount_accessor == accessor
+        if group.type is GroupType.EXTERNAL and (group.alias is None or group.alias.mount_accessor == accessor)
     ]
     current, wanted = set(entity.groups), set(login_groups)
     return await with_groups(
         directory,
         entity,
         join=[id_ for id_ in login_groups if id_ not in current],
-        leave=[id_ for id_ in of_mount if id_ not in wanted],
+        leave=[id_ for id_ in replaced if id_ not in wanted],
     )

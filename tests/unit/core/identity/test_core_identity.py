@@ -658,3 +658,30 @@ async def test_a_member_that_is_merged_during_its_removal_leaves_the_group(monke
     assert (await identity("read", "entity/name/ann"))["merged_entity_ids"] == [member]
     assert not (await identity("read", "entity/name/ann"))["group_ids"]
     assert not (await identity("read", "group/name/admins"))["member_entity_ids"]
+
+
+@pytest.mark.parametrize("change", ["delete", "reassign"])
+@pytest.mark.parametrize("refresh", ["login", "renewal"])
+async def test_members_leave_an_external_group_that_lost_its_alias(change: str, refresh: str) -> None:
+    identity = await Identity.made()
+    node = identity.node
+    accessor = await identity.accessor()
+    group = await identity("update", "group", {"type": "external", "policies": "admin"})
+    fields = {"name": "ops", "mount_accessor": accessor, "canonical_id": group["id"]}
+    alias = await identity("update", "group-alias", fields)
+    token, entity = await identity.login("ann", groups=["ops"])
+    await identity("update", "group", {"policies": "staff", "member_entity_ids": entity})
+    assert (await node.ask("read", "auth/token/lookup-self", token=token))["identity_policies"] == ["admin", "staff"]
+
+    if change == "delete":
+        await identity("delete", f"group-alias/id/{alias['id']}")
+    else:
+        other = await identity("update", "group", {"type": "external"})
+        await identity("update", f"group-alias/id/{alias['id']}", {"canonical_id": other["id"]})
+    if refresh == "login":
+        await identity.login("ann", groups=["ops"])
+    else:
+        txn = Transaction(node.consensus, node.barrier)
+        await refresh_groups(txn.view(ROOT.shared("identity")), entity, accessor, ["ops"])
+        await node.consensus.propose(txn.batch(), timeout_s=1)
+    assert (await node.ask("read", "auth/token/lookup-self", token=token))["identity_policies"] == ["staff"]
