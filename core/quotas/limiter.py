@@ -164,7 +164,9 @@ class RateLimiter:
                 continue
             name, limit = matched
             client = client_of(request.remote_address) if limit.group_by == "ip" else ""
-            quotas.append(AppliedQuota((scope.id, name, client), name, scope, limit, rules.config))
+            # A changed limit gets new buckets, so that raising it releases the clients that it has blocked.
+            bucket = (scope.id, name, client, limit.rate, limit.interval_s, limit.block_interval_s)
+            quotas.append(AppliedQuota(bucket, name, scope, limit, rules.config))
         return quotas
 
     async def take(self, buckets: Sequence[tuple[Hashable, Limit]]) -> Exhausted | None:

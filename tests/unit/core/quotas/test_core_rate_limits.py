@@ -295,3 +295,15 @@ async def test_lookup_self_without_a_namespace_counts_in_the_tokens_namespace() 
     token = (await node.auth("auth/token/create", {"policies": ["default"]}, namespace="team"))["client_token"]
     await node.ask("update", "sys/quotas/rate-limit/all", {"rate": 2}, namespace="team")
     assert await node.let_in("auth/token/lookup-self", token=token) == 2
+
+
+@pytest.mark.parametrize(
+    ("change", "admitted"), [({}, 0), ({"rate": 5}, 5), ({"interval": "1s"}, 2), ({"block_interval": 0}, 2)]
+)
+async def test_changed_limit_releases_a_blocked_client(change: dict[str, Any], admitted: int) -> None:
+    node = await RateLimitedNode().bootstrap()
+    settings = {"rate": 2, "interval": "1h", "block_interval": "1h"}
+    await node.limit("all", **settings)
+    assert await node.let_in("secret/data/a") == 2
+    await node.limit("all", **settings | change)
+    assert await node.let_in("secret/data/a") == admitted
