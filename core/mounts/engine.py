@@ -22,7 +22,7 @@ from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_opti
 from holdfast.core.mounts.built_in import BUILT_IN, TOKEN_PATH, TOKEN_TUNING_NAME, TokenTuning, built_in_mounts
 from holdfast.core.mounts.moved_keys import former_paths_after_move
 from holdfast.core.mounts.moved_policies import warn_about_denials
-from holdfast.core.mounts.moved_rules import copy_rules
+from holdfast.core.mounts.moved_rules import copy_rules, copy_rules_for_versioning
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.purge_protection import PROTECTED, is_mount_protected
 from holdfast.core.mounts.scope import Scope
@@ -299,7 +299,10 @@ class MountsEngine:
         check_table_size(record, "the mount table", "disable a mount, shorten descriptions, or use another namespace")
         view.put(MOUNTS_NAME, record)
         follow_up = None if mount.plugin is None else partial(self._start_binary, mount)
-        return Response(follow_up=follow_up, warnings=() if settings else _ignored_at_creation(ctx))
+        warnings = () if settings else _ignored_at_creation(ctx)
+        if settings and isinstance(view, View) and _enables_versioning(table.mounts[path], mount):
+            warnings = tuple(await copy_rules_for_versioning(ctx, transaction_of(view), path))
+        return Response(follow_up=follow_up, warnings=warnings)
 
     async def _find_binary(self, ctx: HandlerContext, view: StorageView, kind: Kind, name: str) -> BinaryPlugin | None:
         """Return the catalog's plugin for a mount, or None. A built-in type has priority unless a version is given."""
@@ -465,6 +468,10 @@ class MountsEngine:
         elif effective.keys() - {"version"}:
             raise InvalidArgument("the engine takes no options", field="options")
         return options
+
+
+def _enables_versioning(before: Mount, after: Mount) -> bool:
+    return before.type == "kv" and before.options.get("version") == "1" and after.options.get("version") != "1"
 
 
 async def _list(ctx: HandlerContext, view: StorageView) -> Response:

@@ -2,6 +2,8 @@
 
 Both paths keep their own rules, and no rule is loosened. Copies are ordinary rules, so requests cost no more, and
 earlier releases enforce them. If one rule cannot express both restrictions, the move is rejected.
+
+Enabling versioning moves a KV mount's secrets to new paths too.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from holdfast.common.kv_paths import MOUNT_ROUTES, SECRET_ROUTES
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import AUTH_PREFIX
 from holdfast.core.namespaces.table import stored_namespaces
@@ -42,6 +45,63 @@ async def copy_rules(ctx: HandlerContext, txn: Transaction, source: str, target:
         await _copy_quotas(txn, scope, move)
         warnings += move.warnings
     return warnings
+
+
+async def copy_rules_for_versioning(ctx: HandlerContext, txn: Transaction, mount_path: str) -> list[str]:
+    """Copy the network rules that KV version 2 would take for rules on a route, such as one on the folder `config`.
+
+    Other rules go on covering their secrets by name. Return warnings. Raises FailedPrecondition.
+    """
+    warnings = []
+    for scope in (await stored_namespaces(txn)).from_root(ctx.scope):
+        stored = NetworkRules.decode(await txn.get(guard.rules_path(scope)))
+        may_write = ctx.caller.scope.contains(scope)
+        mount = ctx.scope.path.removeprefix(scope.path) + mount_path
+        rules = dict(stored.rules)
+        for name, rule in stored.rules.items():
+            if not _names_kv_route(rule.path, mount) or (rule.allowed is None and not may_write):
+                continue
+            for route in SECRET_ROUTES:
+                _add_unless_enforced(name, replace(rule, path=f"{mount}{route}/{rule.path[len(mount) :]}"), rules)
+            if len(rules) > network.RULES_MAX and may_write:
+                raise FailedPrecondition(
+                    f"versioning needs copies of the network rule {name}, and the limit is {network.RULES_MAX} rules:"
+                    " delete some first"
+                )
+            if may_write:
+                warnings.append(f"the network rule {name} was copied to the version 2 paths, and remains in place")
+        if rules == stored.rules:
+            continue
+        if not may_write:
+            raise FailedPrecondition(
+                "versioning would lift a network rule of a parent namespace: ask its administrator to enable it"
+            )
+        txn.put(guard.rules_path(scope), replace(stored, rules=rules).encode())
+    return warnings
+
+
+def _names_kv_route(path: str, mount: str) -> bool:
+    """Return whether a rule covers a part of a mount that begins like one of KV version 2's routes."""
+    first = path.removeprefix(mount).partition("/")[0]
+    if not path.startswith(mount) or first == "*":
+        return False
+    routes = (*SECRET_ROUTES, *MOUNT_ROUTES)
+    return any(route.startswith(first[:-1]) for route in routes) if first.endswith("*") else first in routes
+
+
+def _add_unless_enforced(name: str, copy: NetworkRule, rules: dict[str, NetworkRule]) -> None:
+    """Add the copy of a network rule. A rule that is only staged at its path gets the copy's enforced networks."""
+    for other_name, other in rules.items():
+        if other.path.removesuffix("/") == copy.path.removesuffix("/"):
+            if other.allowed is None:
+                rules[other_name] = replace(other, allowed=copy.allowed)
+            return
+    rules[_name_copy(name, rules)] = copy
+
+
+def _name_copy(name: str, rules: Mapping[str, object]) -> str:
+    stem = name.encode()[:_STEM_BYTES_MAX].decode(errors="ignore")
+    return next(free for number in count(1) if (free := f"{stem}-moved-{number}") not in rules)
 
 
 async def _copy_network_rules(txn: Transaction, scope: Scope, move: _Move) -> None:
@@ -114,8 +174,7 @@ class _Move:
         for other in rules.values():
             if other.path.removesuffix("/") == copy.path.removesuffix("/") and other.role.lower() == copy.role.lower():
                 return other == copy
-        stem = name.encode()[:_STEM_BYTES_MAX].decode(errors="ignore")
-        new_name = next(free for number in count(1) if (free := f"{stem}-moved-{number}") not in rules)
+        new_name = _name_copy(name, rules)
         rules[new_name] = copy
         self.warnings.append(f"the {kind} {name} was copied to {new_name} for the new path, and remains in place")
         return True

@@ -111,3 +111,39 @@ async def test_move_warns_about_the_denials_that_it_leaves_behind() -> None:
         text = "\n".join(f'path "{pattern}" {{ capabilities = ["{capability}"] }}' for pattern in patterns)
         await node.ask("update", path, {"policy": text})
     assert "(2 in this namespace and its parents, including left)" in await move(node)
+
+
+async def unversioned_node(path: str) -> CoreNode:
+    node = await node_with_rules({f"old/{path}": OFFICE_ONLY})
+    await node.ask("update", "team/sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    return node
+
+
+@pytest.mark.parametrize(
+    ("path", "secret"),
+    [
+        ("app", "app/db"),
+        ("config", "config/db"),
+        ("conf*", "config/db"),
+        ("backup/*", "backup/db"),
+        ("data/db", "data/db"),
+    ],
+)
+async def test_network_rule_covers_its_secrets_after_versioning_is_enabled(path: str, secret: str) -> None:
+    node = await unversioned_node(path)
+    for name in (secret, "other"):
+        await node.ask("update", f"team/old/{name}", {"key": "value"}, remote_address=f"{OFFICE}:1")
+    await node.ask("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}})
+    for route in ("data", "metadata", "subkeys"):
+        await node.ask("read", f"team/old/{route}/{secret}", remote_address=f"{OFFICE}:1")
+        await node.ask("read", f"team/old/{route}/other", remote_address=f"{OUTSIDE}:1")
+        with pytest.raises(PermissionDenied):
+            await node.ask("read", f"team/old/{route}/{secret}", remote_address=f"{OUTSIDE}:1")
+
+
+async def test_tenant_cannot_lift_a_parents_rule_when_versioning_is_enabled() -> None:
+    node = await unversioned_node("config")
+    await node.ask("update", "team/sys/policies/acl/admin", {"policy": 'path "*" { capabilities = ["update"] }'})
+    token = (await node.auth("team/auth/token/create", {"policies": "admin"}))["client_token"]
+    with pytest.raises(FailedPrecondition, match="parent namespace"):
+        await node.ask("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}}, token=token)

@@ -1,0 +1,42 @@
+"""Corrections of external groups, rate limits and network rules."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.checks import Findings
+from holdfast.client.upgrade.corrections.declaration import Correction
+from holdfast.client.upgrade.survey import Survey
+
+
+def find_groups_without_alias(survey: Survey) -> Findings:
+    """Find the external groups that have members but no alias."""
+    for namespace in survey.namespaces():
+        for id_, summary in survey.read(f"{namespace}identity/group/id/").get("key_info", {}).items():
+            path = f"{namespace}identity/group/id/{id_}"
+            group = {} if summary.get("alias") else survey.read(path)
+            if group.get("type") == "external" and group.get("member_entity_ids"):
+                yield path
+
+
+CORRECTIONS = (
+    Correction(
+        area="external groups without an alias",
+        change="A member leaves such a group at its next login, instead of keeping the group's policies",
+        action="Give the group an alias if its members should stay, and otherwise delete it",
+        reason="security",
+        check=find_groups_without_alias,
+    ),
+    Correction(
+        area="changed rate limits",
+        change="A new `rate`, `interval` or `block_interval` restarts the count and releases blocked clients",
+        action="",
+        reason="Vault",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="network rules and KV versioning",
+        change="Enabling versioning copies the rules on names such as `config` to the version 2 paths, or fails",
+        action="Check [the rules](../concepts/network-rules.md) of mounts that were upgraded from version 1",
+        reason="security",
+        check="your clients and scripts",
+    ),
+)
