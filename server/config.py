@@ -163,10 +163,12 @@ class TelemetryConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """Optional metrics.
 
     vault_aliases: also report metrics under Vault's names.
+    integer_gauges: round the gauges in JSON, for collectors that cannot decode a fraction.
     usage_interval: how often the leader counts tokens, secrets and other objects; 0 for never.
     """
 
     vault_aliases: bool = True
+    integer_gauges: bool = False
     usage_interval: str | int | float = "10m"
 
     @property

@@ -413,7 +413,9 @@ class Node:
             self._consensus, self._network, self._barrier, lambda: tracker.whole and not tracker.closed, runtime
         )
         self._metrics.add_collector(self._inconsistencies)
-        self._metrics_renderer = MetricsRenderer(self._metrics, runtime)
+        self._metrics_renderer = MetricsRenderer(
+            self._metrics, runtime, integer_gauges=self._config.telemetry.integer_gauges
+        )
         self._loops = [
             loop("standstill", self._suspension.step),
             loop("clock", self._clock_sync.step, rest=self._clock_sync.rest),

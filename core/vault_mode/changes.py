@@ -332,7 +332,7 @@ RESPONSES: Sequence[Change] = (
     Change(
         "`sys/metrics` in JSON",
         "Counters and samples are totals since the node started.",
-        "They cover the last completed interval of ten seconds, and gauges are rounded to integers.",
+        "They cover the last completed interval of ten seconds.",
     ),
     Change("`listing_visibility`", "A mount without this setting reports an empty string.", "The field is omitted."),
     Change("`sys/step-down`", "It is rejected in a cluster of one node.", "It succeeds, and the node still leads."),

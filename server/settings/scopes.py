@@ -71,6 +71,7 @@ NODE_SETTINGS = frozenset(
         "initialize.requests",
         "initialize.threshold",
         "metrics.bind",
+        "telemetry.integer_gauges",
         "seal.provider_check_interval",
         "seal.provider_keys",
         "raft.log_tail",

@@ -20,7 +20,7 @@ from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s
 from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
 from holdfast.server.sys.monitor import FollowWorkers, LogMonitor
 from holdfast.server.telemetry.metrics import CONTENT_TYPE, Metrics
-from holdfast.server.telemetry.summary import Summaries
+from holdfast.server.telemetry.summary import Summaries, round_gauges
 
 _TRACE = logging.DEBUG - 5
 """Logs the same lines as DEBUG, but reads back as "trace"."""
@@ -64,8 +64,9 @@ class _Level(Text):
 class MetricsRenderer:
     """Renders a node's metrics in either format."""
 
-    def __init__(self, metrics: Metrics, runtime: Runtime) -> None:
+    def __init__(self, metrics: Metrics, runtime: Runtime, *, integer_gauges: bool = False) -> None:
         self._metrics = metrics
+        self._integer_gauges = integer_gauges
         self.summaries = Summaries(metrics, runtime)
 
     async def render(self, *, prometheus: bool, like_vault: bool) -> RawBody:
@@ -74,6 +75,8 @@ class MetricsRenderer:
         if prometheus:
             return RawBody(content_type=CONTENT_TYPE, body=self._metrics.exposition())
         summary = self.summaries.last_interval() if like_vault else self.summaries.since_start()
+        if self._integer_gauges:
+            round_gauges(summary)
         return RawBody(content_type="application/json", body=msgspec.json.encode(summary))
 
 

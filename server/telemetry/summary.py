@@ -60,8 +60,6 @@ class Summaries:
         families = self._metrics.families_with_aliases()
         start_s, counted = self._completed or (self._began_s, _increase({}, _totals(families)))
         summary = _with_gauges(start_s, families)
-        for gauge in summary["Gauges"]:  # collectors for Vault decode the value as an integer
-            gauge["Value"] = _json_number(round(gauge["Value"], 0))
         for series, (count, total) in counted.items():
             # Vault's clients decode Count as an integer, and some counters measure seconds.
             entry = _entry(series, math.ceil(count), total)
@@ -70,6 +68,12 @@ class Summaries:
 
     def _interval_start_s(self) -> int:
         return int(self._runtime.wall_clock() // INTERVAL_S) * INTERVAL_S
+
+
+def round_gauges(summary: dict[str, Any]) -> None:
+    """Replace the value of each gauge with the nearest integer."""
+    for gauge in summary["Gauges"]:
+        gauge["Value"] = _json_number(round(gauge["Value"], 0))
 
 
 def _totals(families: Iterable[Metric]) -> _Totals:

@@ -69,6 +69,7 @@ cluster.initial_members[].api_address: The `api.advertise` address of that found
 cluster_name: The name of the cluster.
 metrics.bind: The `host:port` of `/metrics` and `/healthz`, served over HTTPS with the client port's certificate.
 telemetry.vault_aliases: Whether metrics are repeated under [Vault's names](../operations/monitoring.md#vaults-metric-names).
+telemetry.integer_gauges: Whether the JSON format of `sys/metrics` rounds gauges, for collectors that reject a fraction.
 telemetry.usage_interval: How often the leader updates the [usage gauges](../operations/monitoring.md#usage-gauges); 0 disables them.
 seal.quorum_loss_grace: How long the node may be without quorum contact before it [seals itself](../operations/automatic-sealing.md); 1s to 24h.
 seal.on_quorum_return: How the node is unsealed after a quorum loss or a restart. `manual` needs unseal keys, `peers` asks an unsealed node, and `auto` uses a seal provider.

@@ -18,12 +18,4 @@ CORRECTIONS = (
             ),
         ),
     ),
-    Correction(
-        area="gauges in JSON",
-        change="In Vault mode, the JSON format of `sys/metrics` rounds gauges to integers, which collectors for Vault"
-        " expect",
-        action="For fractions of a second, read the Prometheus format",
-        reason="Vault",
-        check="your monitoring",
-    ),
 )

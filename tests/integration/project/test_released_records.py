@@ -75,6 +75,7 @@ NOT_STORED: set[str] = {
     "server.clock_sync:_Leader",
     "server.clock_sync:_Query",
     "server.clock_sync:_Reading",
+    "server.config:TelemetryConfig",
     "server.purge_hold:Hold",
     "server.purge_hold:_Saved",
     "cluster.seal.providers.declarations:Difference",

@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import Any
 
 import pytest
-from support.running import Running, own_cluster
+from support.running import Running, configured, own_cluster, running_cluster
 from support.vault_snapshots import Api
 
 running = own_cluster(1)
@@ -19,7 +19,7 @@ def api(running: Running, vault_mode: bool) -> Iterator[Api]:
 
 
 @pytest.mark.both_modes
-def test_json_metrics_have_integers_and_vault_names(api: Api, vault_mode: bool) -> None:
+def test_json_metrics_have_integers_and_vault_names(api: Api) -> None:
     summary = api.call("GET", "sys/metrics")
     gauges = {gauge["Name"]: gauge["Value"] for gauge in summary["Gauges"]}
     assert gauges["vault.core.unsealed"] == 1
@@ -28,7 +28,14 @@ def test_json_metrics_have_integers_and_vault_names(api: Api, vault_mode: bool) 
     numbers += [entry["Count"] for entry in summary["Counters"] + summary["Samples"]]
     floats = [number for number in numbers if isinstance(number, float)]
     assert not any(number.is_integer() for number in floats)
-    assert bool(floats) is not vault_mode
+    assert floats, "fractions are kept"
+
+
+@pytest.mark.slow
+def test_gauges_are_rounded_on_request() -> None:
+    settings = configured(telemetry={"integer_gauges": True})
+    with running_cluster(1, settings) as running, closing(Api.of_cluster(running)) as api:
+        assert {type(gauge["Value"]) for gauge in api.call("GET", "sys/metrics")["Gauges"]} == {int}
 
 
 @pytest.mark.mode_difference("`listing_visibility`")
