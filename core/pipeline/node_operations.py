@@ -6,7 +6,8 @@ response is sent.
 `Guard` selects the authorization: a token; only the key shares that the action verifies, which are never audited and
 are rate-limited; `RECOVERY`, which is the same for an operation token, except that a failure of all audit devices does
 not stop the action; or none, for what a sealed node must serve. An action marked `alone` is authorized from local
-state, so a node without a quorum can be sealed.
+state, so a node without a quorum can be sealed. If it only reads, it ends with stale reads, because that state may lack
+a revocation.
 
 A disaster recovery secondary serves no requests (`ClusterRole.check_serving`) but runs actions, because it must be
 operated, sealed and promoted. Token-authorized actions are unavailable during a full copy, when the token data may be
@@ -370,6 +371,8 @@ class ActionRunner:
 
         if action is None or not action.alone:
             await self.intake.consensus.read_barrier(timeout_s=call.deadline.remaining_s())
+        elif not call.request.operation.writes:
+            self.intake.check_leader()
         return await self.with_authorization(msgspec.structs.replace(call, approval=waited), decide)
 
     def _limit_unauthenticated(self, remote_address: str) -> None:

@@ -163,3 +163,16 @@ def test_status_tells_missing_leader_from_isolation() -> None:
             assert 9000 <= status["seal_in_ms"] <= 10_000
 
     check(scenario)
+
+
+def test_token_reads_no_node_state_after_grace_period_without_leader() -> None:
+    async def scenario(world: StallWorld) -> None:
+        node = world.clusters[0]
+        async with without_leader(world, GRACE_S - 5):
+            await node.request("read", "sys/metrics", token=world.token)
+            await asyncio.sleep(10)
+            for path in ("sys/metrics", "sys/in-flight-req"):
+                with pytest.raises(NoLeader):
+                    await node.request("read", path, token=world.token)
+
+    check(scenario, size=1)
