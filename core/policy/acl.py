@@ -19,7 +19,7 @@ from typing import Any, Protocol
 import msgspec
 
 from holdfast.core.plugin.fields import Field
-from holdfast.core.policy.conditions import DETAILS, Conditions, UnmetCondition
+from holdfast.core.policy.conditions import DETAILS, Conditions, Factor, UnmetCondition
 from holdfast.core.policy.list_filter import ListFilter
 from holdfast.core.policy.parameters import parameter_denial
 from holdfast.core.policy.patterns import Trie, overlaps, priority
@@ -155,6 +155,7 @@ class Decision:
     deciding: the rules that applied; None if no pattern matched.
     considered: all matching patterns, most specific first. The first is `deciding`.
     same_for_siblings: the same rules apply to all sibling paths.
+    factors: the approvals that the deciding rules require for this access, whether or not it has them.
     """
 
     reason: Reason
@@ -163,11 +164,24 @@ class Decision:
     deciding: MergedRules | None = field(default=None, repr=False)
     considered: tuple[MergedRules, ...] = field(default=(), repr=False)
     same_for_siblings: bool = field(default=False, repr=False)
+    factors: tuple[Factor, ...] = field(default=(), repr=False)
 
     @property
     def allowed(self) -> bool:
         """Whether the request is allowed."""
         return self.reason is Reason.ALLOWED
+
+    @property
+    def grants_sudo(self) -> bool:
+        """Whether the deciding rules grant "sudo" with no approval beyond those that this access requires."""
+        if self.deciding is None or Capability.SUDO not in self.deciding.capabilities:
+            return False
+        return all(
+            factor in self.factors
+            for condition in self.deciding.conditions
+            for factor in condition.factors
+            if Capability.SUDO in factor.operations
+        )
 
 
 Filled = tuple[str | UnsafePattern | None, ...]
@@ -277,7 +291,7 @@ class Acl:
         granted = considered[0]
         reason, missing, detail = _evaluate(granted, access)
         same = access.operation is not Operation.LIST and self._same_for_siblings(access.path)
-        return Decision(reason, missing, detail, granted, considered, same)
+        return Decision(reason, missing, detail, granted, considered, same, factors=_required_factors(granted, access))
 
     def capabilities(self, path: str) -> frozenset[Capability]:
         """Return the capabilities on a path, as in Vault's sys/capabilities: only DENY if it is denied or no rule
@@ -370,7 +384,14 @@ class _Compiled:
 
 def decide_by_rule(decision: Decision, rule: MergedRules, access: AccessRequest) -> Decision:
     """Return the decision that another rule would make in place of a decision's deciding rule."""
-    return Decision(*_evaluate(rule, access), rule, decision.considered)
+    return Decision(*_evaluate(rule, access), rule, decision.considered, factors=_required_factors(rule, access))
+
+
+def _required_factors(granted: MergedRules, access: AccessRequest) -> tuple[Factor, ...]:
+    if not granted.conditions:
+        return ()
+    needed = _REQUIRED_CAPABILITY[access.operation]
+    return tuple(factor for one in granted.conditions for factor in one.factors_for(needed, sudo=access.sudo))
 
 
 def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capability | None, str]:
@@ -396,7 +417,7 @@ def _evaluate(granted: MergedRules, access: AccessRequest) -> tuple[Reason, Capa
     ):
         return Reason.PARAMETER, None, detail
     missing = [
-        condition.missing(access.address, access.now, needed, is_approved=access.is_approved)
+        condition.missing(access.address, access.now, needed, is_approved=access.is_approved, sudo=access.sudo)
         for condition in granted.conditions
     ]
     if lacks := next((wanted for wanted in UnmetCondition if wanted in missing), None):

@@ -18,6 +18,7 @@ import msgspec
 from holdfast.common import json_codec
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.membership import groups_of
 from holdfast.core.mounts import read_forms
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -121,7 +122,7 @@ async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingReq
     """Return the pending request under a wrapping token, with only the approvals that still count. Raises BadRecord.
 
     Entities that were merged since count once, and cannot approve a request that one of them made. Approvals by
-    disabled or deleted entities are dropped.
+    disabled or deleted entities are dropped, and an approval counts only for the groups that its entity is still in.
     """
     waiting = decode_pending_request(wrapped.waiting)
     scope = (await stored_namespaces(txn)).scope(waiting.namespace)
@@ -132,7 +133,9 @@ async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingReq
     for one in waiting.approvals:
         entity = await directory.moved(one.entity_id)
         if entity is not None and not entity.disabled and (requester is None or entity.id != requester.id):
-            valid[entity.id] = msgspec.structs.replace(one, entity_id=entity.id)
+            direct, inherited = await groups_of(directory, entity.groups)
+            current = {name for group in (*direct, *inherited) for name in (group.id, group.name)}
+            valid[entity.id] = msgspec.structs.replace(one, entity_id=entity.id, groups=one.groups & current)
     return msgspec.structs.replace(waiting, approvals=tuple(valid.values()))
 
 

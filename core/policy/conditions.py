@@ -96,7 +96,7 @@ class Conditions:
     waits_s: int = APPROVAL_S
 
     def missing(
-        self, address: str, now: datetime | None, operation: str, *, is_approved: bool
+        self, address: str, now: datetime | None, operation: str, *, is_approved: bool, sudo: bool = False
     ) -> UnmetCondition | None:
         """Return the first condition that a request does not meet, or None.
 
@@ -108,13 +108,14 @@ class Conditions:
             return UnmetCondition.TIME
         if self.methods and not is_approved:
             return UnmetCondition.SECOND_FACTOR
-        if not is_approved and self.factors_for(operation):
+        if not is_approved and self.factors_for(operation, sudo=sudo):
             return UnmetCondition.APPROVAL
         return None
 
-    def factors_for(self, operation: str) -> Sequence[Factor]:
-        """Return the approvals that an operation requires."""
-        return [element for element in self.factors if not element.operations or operation in element.operations]
+    def factors_for(self, operation: str, *, sudo: bool = False) -> Sequence[Factor]:
+        """Return the approvals that an operation requires. sudo: it also needs that capability."""
+        used = {operation, "sudo"} if sudo else {operation}
+        return [factor for factor in self.factors if not factor.operations or used & factor.operations]
 
 
 DETAILS: Mapping[UnmetCondition, str] = {

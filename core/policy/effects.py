@@ -91,7 +91,7 @@ async def decide_effect(
         return decision
     if rule is not None and own.deciding is not None and rule.pattern == own.deciding.pattern:
         # The request has met this rule's conditions, so only capabilities and parameters are left to check.
-        if is_strict and _needs_other_approvals(rule, operation, effect.operation):
+        if is_strict and _needs_other_approvals(decision, own):
             return decision
         if effect.check is not Check.GRANTED:
             decision, implied = Decision(Reason.ALLOWED, deciding=rule), {**effect.parameters, **implied}
@@ -153,13 +153,9 @@ def restricts_other_spelling(lowercase: Decision, own: Decision) -> bool:
     return True
 
 
-def _needs_other_approvals(rule: MergedRules, own: Operation, canonical: Operation) -> bool:
+def _needs_other_approvals(canonical: Decision, own: Decision) -> bool:
     """Return whether a rule requires an approval for the canonical operation, but not for the request's own."""
-    return any(
-        factor not in conditions.factors_for(own.value)
-        for conditions in rule.conditions
-        for factor in conditions.factors_for(canonical.value)
-    )
+    return any(factor not in own.factors for factor in canonical.factors)
 
 
 def _is_self_service(rule: MergedRules) -> bool:
@@ -178,4 +174,5 @@ def _has_same_conditions(decision: Decision, own: Decision) -> bool:
         and decision.deciding is not None
         and own.deciding is not None
         and decision.deciding.conditions == own.deciding.conditions
+        and not _needs_other_approvals(decision, own)
     )

@@ -116,8 +116,7 @@ class Outcome(msgspec.Struct, kw_only=True):
     def has_sudo(self) -> bool:
         """Whether each rule whose grant the request needs also grants "sudo"."""
         granting = self.decisions[:1] if self.extension is None else self.decisions
-        rules = [decision.deciding for decision in granting]
-        return bool(rules) and all(rule is not None and Capability.SUDO in rule.capabilities for rule in rules)
+        return bool(granting) and all(decision.grants_sudo for decision in granting)
 
 
 class Evaluator(msgspec.Struct, frozen=True, kw_only=True):

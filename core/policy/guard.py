@@ -128,7 +128,9 @@ def _requirements(decisions: Sequence[Decision], operation: str) -> tuple[list[C
     deciding = [decision.deciding for decision in decisions if decision.deciding is not None]
     conditions = [item for granted in deciding for item in granted.conditions]
     methods = [name for item in conditions for name in item.methods]
-    return conditions, methods, list(dict.fromkeys(item for c in conditions for item in c.factors_for(operation)))
+    approvals = [factor for item in conditions for factor in item.factors_for(operation)]
+    approvals += [factor for decision in decisions for factor in decision.factors]  # for "sudo", or `allowed_as`
+    return conditions, methods, list(dict.fromkeys(approvals))
 
 
 async def _codes(

@@ -21,6 +21,7 @@ from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.codes import Codes, from_payload
 from holdfast.core.identity.mfa.methods import enroll
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, Method
+from holdfast.core.identity.records import Entity
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount, mount_table
@@ -143,7 +144,10 @@ async def enforce_login_mfa(
         )
     ]
     if not applicable:
-        _delete_pending(txn, at)
+        if at.waiting:  # otherwise, removing a user's entity or group would complete the login without a code
+            raise PermissionDenied(
+                "permission denied: the identity or the MFA requirement of this login has changed: log in again"
+            )
         return None
     if not entity_id:
         raise PermissionDenied(
@@ -186,9 +190,14 @@ async def _other_subjects(
     subjects = {}
     for entity in await entities_of_aliases(directory, at.mount.accessor, login.other_aliases):
         if entity.id != entity_id:
-            direct, inherited = await groups_of(directory, entity.groups)
-            subjects[entity.id] = {entity.id, *entity.merged}, {group.id for group in (*direct, *inherited)}
+            subjects[entity.id] = await _matched_ids(directory, entity)
     return subjects
+
+
+async def _matched_ids(directory: Directory, entity: Entity) -> tuple[set[str], set[str]]:
+    """Return the entity IDs and the group IDs by which an enforcement can match an entity."""
+    direct, inherited = await groups_of(directory, entity.groups)
+    return {entity.id, *entity.merged}, {group.id for group in (*direct, *inherited)}
 
 
 async def _owner(view: StorageView, entity_ids: Sequence[str], method_id: str) -> str:
@@ -307,7 +316,36 @@ async def _enrol(ctx: HandlerContext, tree: StorageView) -> Response:
         raise PermissionDenied(
             "permission denied: you are already enrolled: provide a code for your existing MFA method"
         )
+    if method.id not in await _accepted_methods(tree, pending, scope, settings):
+        raise PermissionDenied(
+            "permission denied: this login does not require this MFA method: enroll in one that its mfa_requirement"
+            " lists, or ask an operator"
+        )
     return Response(data=await enroll(view, method, entity, ctx))
+
+
+async def _accepted_methods(
+    txn: Transaction, pending: _Pending, scope: Scope, settings: EffectiveMfaSettings
+) -> set[str]:
+    """Return the method IDs of the enforcements that apply to a pending login."""
+    _, mount = await _find_mount(txn, pending, scope)
+    directory = Directory(txn.view(identity_prefix(scope)))
+    entities = [await directory.moved(id_) for id_ in (pending.entity_id, *pending.others)]
+    subjects = [await _matched_ids(directory, entity) for entity in entities if entity is not None]
+    return {
+        method_id
+        for enforcement in settings.enforcements()
+        if any(enforcement.concerns(mount.accessor, mount.type_name, *ids) for ids in subjects)
+        for method_id in enforcement.methods
+    }
+
+
+async def _find_mount(txn: Transaction, pending: _Pending, scope: Scope) -> tuple[str, Mount]:
+    """Return the path and the auth mount of a pending login. Raises PermissionDenied."""
+    for path, mount in (await mount_table(txn, scope)).mounts.items():
+        if mount.uuid == pending.mount:
+            return path, mount
+    raise PermissionDenied("permission denied: the auth method of this login has been disabled")
 
 
 def mfa_mounts() -> Sequence[SystemMount]:
@@ -323,14 +361,11 @@ async def _validate(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     id_ = ctx.data["mfa_request_id"]
     pending, scope = await _load_pending(tree, id_, ctx.now)
-    mounts = (await mount_table(tree, scope)).mounts
-    matched = next(((path, mount) for path, mount in mounts.items() if mount.uuid == pending.mount), None)
-    if matched is None:
-        raise PermissionDenied("permission denied: the auth method of this login has been disabled")
+    mount_path, mount = await _find_mount(tree, pending, scope)
     codes = from_payload(ctx.data["mfa_payload"])
     if not codes:
         raise PermissionDenied("permission denied: mfa_payload contains no code")
-    return Response(login=pending.login, login_at=LoginOrigin(matched[1], matched[0], pending.path, scope, codes, id_))
+    return Response(login=pending.login, login_at=LoginOrigin(mount, mount_path, pending.path, scope, codes, id_))
 
 
 async def _load_pending(txn: Transaction, id_: str, now: datetime) -> tuple[_Pending, Scope]:

@@ -14,6 +14,7 @@ from holdfast.core.identity.mfa.factors import Factor
 from holdfast.core.identity.mfa.settings import SETTINGS_NAME, EffectiveMfaSettings, Method, Settings, settings_of
 from holdfast.core.identity.records import Entity
 from holdfast.core.mounts.scope import Scope
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -30,6 +31,7 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
 from holdfast.core.plugin.merging import creation_time
+from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction
@@ -216,13 +218,23 @@ async def _put(txn: Transaction, scope: Scope, method: Method) -> None:
 async def _delete(ctx: HandlerContext, tree: StorageView) -> Response:
     assert isinstance(tree, Transaction)
     settings, method = await settings_of(tree, ctx.scope), await _own_method(ctx, tree)
-    if used := [item.name for item in settings.enforcements.values() if method.id in item.methods]:
+    if used := await _enforcements_using(tree, ctx.scope, method):
         raise FailedPrecondition(
             f"login enforcements use this method: {', '.join(used)}: update or delete those enforcements first"
         )
     remaining = {id_: item for id_, item in settings.methods.items() if id_ != method.id}
     store(tree, ctx.scope, msgspec.structs.replace(settings, methods=remaining))
     return Response()
+
+
+async def _enforcements_using(txn: Transaction, top: Scope, method: Method) -> list[str]:
+    """Return the enforcements of a namespace and its descendants that accept a method, by their relative paths."""
+    return [
+        scope.path.removeprefix(top.path) + enforcement.name
+        async for scope in paced((await stored_namespaces(txn)).subtree(top, first=top))
+        for enforcement in (await settings_of(txn, scope)).enforcements.values()
+        if method.id in enforcement.methods
+    ]
 
 
 async def _own_method(ctx: HandlerContext, txn: Transaction) -> Method:

@@ -437,3 +437,43 @@ async def test_an_enforcement_does_not_replace_one_of_the_same_name_in_a_parent_
     with pytest.raises(PermissionDenied, match="requires an MFA code"):
         await lower.login(lower.code(), **team)
     token_of(await person.login(mfa=(f"{person.method}:{person.code()}", f"{method}:{lower.code()}"), **team))
+
+
+@pytest.mark.parametrize("removed", ["entity", "group", "enforcement"])
+async def test_pending_login_is_rejected_once_no_enforcement_applies(removed: str) -> None:
+    person = await alice(enforced=False)
+    node = person.node
+    group = (await node.ask("update", "identity/group", {"member_entity_ids": [person.entity]}))["id"]
+    paths = {
+        "entity": f"identity/entity/id/{person.entity}",
+        "group": f"identity/group/id/{group}",
+        "enforcement": "identity/mfa/login-enforcement/people",
+    }
+    await node.ask("update", paths["enforcement"], {"mfa_method_ids": [person.method], "identity_group_ids": [group]})
+    waiting = await person.login()
+    await node.ask("delete", "auth/userpass/users/alice")
+    await node.ask("delete", paths[removed])
+    with pytest.raises(PermissionDenied, match="log in again"):
+        await person.validate(waiting, person.wrong())
+
+
+async def test_self_enrollment_is_limited_to_the_methods_of_the_login() -> None:
+    person = await alice()
+    node = person.node
+    settings = {"issuer": "Acme", "enable_self_enrollment": True}
+    other = (await node.ask("update", "identity/mfa/method/totp", settings))["method_id"]
+    enforcement = {"mfa_method_ids": [other], "auth_method_types": ["approle"]}
+    await node.ask("update", "identity/mfa/login-enforcement/machines", enforcement)
+    data = {"mfa_method_id": other, "mfa_request_id": waits_for(await person.login())["mfa_request_id"]}
+    with pytest.raises(PermissionDenied, match="does not require"):
+        await node.ask("update", "identity/mfa/method/totp/self-enroll", data, token="")
+
+
+async def test_method_that_a_child_namespace_enforces_cannot_be_deleted() -> None:
+    person = await alice(enforced=False)
+    node = person.node
+    await node.ask("update", "sys/namespaces/tenant")
+    enforcement = {"mfa_method_ids": [person.method], "auth_method_types": ["userpass"]}
+    await node.ask("update", "identity/mfa/login-enforcement/people", enforcement, namespace="tenant")
+    with pytest.raises(FailedPrecondition, match="tenant/people"):
+        await node.ask("delete", f"identity/mfa/method/totp/{person.method}")

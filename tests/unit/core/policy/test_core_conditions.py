@@ -343,3 +343,48 @@ async def test_why_denied_names_the_condition_and_unknown_zones_are_rejected() -
     assert (await them.node.ask("update", "sys/why-denied", {**asked, "remote_address": "10.0.0.1"}))["allowed"]
     with pytest.raises(InvalidArgument, match="time zone"):
         await them.policy("ada", rule('allowed_times = ["08:00-18:00 Mars/Olympus"]'))
+
+
+@pytest.mark.parametrize("group", ["ops", "oncall"])
+async def test_approval_counts_only_while_the_approver_is_in_the_group(group: str) -> None:
+    them = await people()
+    node = them.node
+    oncall = await node.ask("update", "identity/group", {"name": "oncall"})
+    await node.ask("update", "identity/group/name/ops", {"member_group_ids": [oncall["id"]]})
+    members = {"member_entity_ids": [them.entities["dan"]]}
+    await node.ask("update", f"identity/group/name/{group}", members)
+    await them.policy("ada", rule(control_group()))
+    waiting = await them.waiting("ada", "read", "secret/data/db")
+    assert await them.approve("dan", waiting["accessor"])
+    await node.ask("update", f"identity/group/name/{group}", {"member_entity_ids": []})
+    with pytest.raises(FailedPrecondition, match="needs further approval"):
+        await node.ask("update", "sys/wrapping/unwrap", {"token": waiting["token"]})
+    await node.ask("update", f"identity/group/name/{group}", members)
+    assert (await node.ask("update", "sys/wrapping/unwrap", {"token": waiting["token"]}))["data"] == SECRET
+
+
+CONTROLLED_SUDO = rule(
+    control_group(1, 'controlled_capabilities = ["sudo"]'), "*", '"create", "read", "update", "sudo"'
+)
+
+
+async def test_controlled_sudo_holds_only_the_requests_that_need_sudo() -> None:
+    them = await people()
+    await them.policy("ada", CONTROLLED_SUDO)
+    assert (await them.ask("ada", "read", "secret/data/db")).data is not None
+    waiting = await them.waiting("ada", "update", "sys/auth/approle", {"type": "approle"})
+    assert "approle/" not in await them.node.ask("read", "sys/auth")
+    await them.approve("bob", waiting["accessor"])
+    await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting["token"]})
+    assert "approle/" in await them.node.ask("read", "sys/auth")
+
+
+async def test_controlled_sudo_gives_no_privilege_to_an_unapproved_request() -> None:
+    them = await people()
+    await them.policy("ada", CONTROLLED_SUDO)
+    with pytest.raises((InvalidArgument, PermissionDenied)):
+        await them.ask("ada", "update", "auth/token/create", {"policies": ["bob"]})
+    await them.policy("ada", CONTROLLED_SUDO.replace('["sudo"]', '["sudo", "update"]'))
+    waiting = await them.waiting("ada", "update", "auth/token/create", {"policies": ["bob"]})
+    await them.approve("bob", waiting["accessor"])
+    assert (await them.ask("ada", "update", "sys/wrapping/unwrap", {"token": waiting["token"]})).auth

@@ -1,0 +1,37 @@
+"""Corrections of MFA and control groups."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="pending MFA logins",
+        change="`sys/mfa/validate` rejects a login to which no enforcement applies any longer. `self-enroll` accepts"
+        " only the methods that the login requires",
+        action="Enroll in other methods with `generate` or `admin-generate`",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="deleting an MFA method",
+        change="A method cannot be deleted while an enforcement in a child namespace uses it",
+        action="Delete the enforcement first",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="approvers who leave a group",
+        change="An approval counts only while the approver is in the factor's group",
+        action="",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="`controlled_capabilities`",
+        change="A factor that controls `sudo` is enforced. One that controls starting a rekey also covers canceling it",
+        action="Check that such factors have approvers",
+        reason="security",
+        check="your clients and scripts",
+    ),
+)
