@@ -15,7 +15,6 @@ from support.cloud_histories.node import start_holdfast
 from support.cloud_histories.product import Product
 from support.cloud_histories.vault import Vault, start_vault
 from support.google_cloud import google_cloud
-from support.node.attention import attention_items
 
 pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]
 
@@ -61,7 +60,8 @@ async def check_holdfast(plugin: str, seed: int, *, is_impaired: bool) -> Histor
         history = await run_history(plugin, seed, holdfast, is_impaired=is_impaired)
         obligations = (await holdfast.node.ask("read", "sys/leases/obligations"))["items"]
         history.log(f"obligations: {obligations}")
-        history.check_cloud(f"{history.warnings} {obligations} {await attention_items(holdfast.node)}")
+        assert all(item["state"] == "left_in_place" for item in obligations), "a removal never ends"
+        history.check_cloud(str(obligations))
     return history
 
 

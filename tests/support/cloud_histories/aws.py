@@ -157,7 +157,10 @@ class AwsEngineHistory(_AwsHistory):
         assert attachments["groups"] == ["staff"], "another owner's user was changed"
         if attachments["keys"]:
             assert self._has_static_role, "a deleted static role's key was left"
-            assert re.search(rf"\b{_APP}\b", reports), "a static role's key was left without a report"
+            lost = reports.count(f"the access key of {_APP} that an unfinished rotation")
+            assert sum(key not in reports for key in attachments["keys"]) <= lost, (
+                "a static role's key was left without a report"
+            )
 
 
 class AwsLoginHistory(_AwsHistory):

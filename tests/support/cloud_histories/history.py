@@ -37,7 +37,6 @@ class History(ABC):
         self.cloud = cloud
         self.is_impaired = is_impaired
         self.verdicts: list[tuple[str, object]] = []
-        self.warnings: list[str] = []
         self.leases: list[str] = []
         self.tokens: list[str] = []
         self.mount = f"auth/{self.type}-{seed}" if self.is_auth else f"{self.type}-{seed}"
@@ -95,7 +94,6 @@ class History(ABC):
         for _ in range(4):
             reply = await self.product.send("delete", self._removal_path, {})
             self.log(f"delete {self._removal_path}: {reply.error or reply.warnings}")
-            self.warnings += reply.warnings
             self.repair()
             await self.product.wait(1800)
             if reply:
@@ -117,7 +115,6 @@ class History(ABC):
         """Send a request in the history's namespace, and record its verdict."""
         reply = await self.product.send(operation, self._namespace + path, data, token)
         self.verdicts.append((f"{operation} {path}", bool(reply)))
-        self.warnings += reply.warnings
         shown = {name: value for name, value in data.items() if len(str(value)) < 300}
         self.log(f"{operation} {path} {shown}: {reply.error or 'succeeded'} {' '.join(reply.warnings)}")
         if reply.lease_id and reply.lease_id not in self.leases:

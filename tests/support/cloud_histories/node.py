@@ -48,6 +48,8 @@ class Holdfast:
         try:
             response = await self.node.respond(operation, path, data, token=self.node.token if token is None else token)
         except HoldfastError as error:
+            if error.grpc_code == "INTERNAL":
+                raise
             return Reply(error=f"{type(error).__name__}: {error.message}")
         return Reply(
             data=response.data or {},
