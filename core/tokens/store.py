@@ -157,6 +157,8 @@ async def create(
     chosen: a custom token to use instead of a random one.
     """
     token = chosen or TOKEN_PREFIX + _base64url(random_bytes(TOKEN_BYTES)) + ("" if scope.is_root else f".{scope.id}")
+    if await _awaits_salt(view):
+        create_salt(view, random_bytes)
     hashes = await _hashes(view)
     token_hash = hashes.token(token)
     if generation := (await revoked_prefixes.load(view)).generation:
@@ -380,11 +382,22 @@ def address_allowed(entry: TokenEntry, remote_address: str) -> bool:
     return contained(remote_address, entry.bound_cidrs)
 
 
+def _is_in_namespace(view: StorageView) -> bool:
+    return getattr(view, "prefix", "").startswith(f"{LOCAL_NAMESPACES}/")
+
+
+async def _awaits_salt(view: StorageView) -> bool:
+    """Return whether a namespace has just arrived from the primary. A store with tokens has lost its salt instead."""
+    if not _is_in_namespace(view) or await view.parsed("salt", _Hashes.load) is not None:
+        return False
+    return not await view.list("id", limit=1)
+
+
 async def _hashes(view: StorageView) -> _Hashes:
     hashes = await view.parsed("salt", _Hashes.load)
     if hashes is not None:
         return hashes
-    if getattr(view, "prefix", "").startswith(f"{LOCAL_NAMESPACES}/"):  # see server/replication/
+    if _is_in_namespace(view):  # see server/replication/
         raise Unavailable("this cluster has not initialized its token store for this namespace yet: retry shortly")
     raise MissingRecord("the token salt is missing")
 

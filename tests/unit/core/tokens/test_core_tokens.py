@@ -12,8 +12,9 @@ from support.core_node import CoreNode
 
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT
+from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.tokens import TokenEntry
-from holdfast.proto.errors import Corruption, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import Corruption, PermissionDenied, Unauthenticated, Unavailable
 from holdfast.storage.feature_level import NEWEST_LEVEL, FeatureLevel
 from holdfast.storage.transaction import Transaction
 
@@ -150,3 +151,29 @@ async def test_sys_mounts_lists_default_mounts() -> None:
     assert list(answer) == ["secret/", "sys/"]
     assert answer["secret/"]["type"] == "kv"
     assert answer["secret/"]["options"] == {"version": "2"}
+
+
+async def remove_salt(node: CoreNode) -> None:
+    txn = Transaction(node.consensus, node.barrier)
+    scope = (await stored_namespaces(txn)).locate("team", "auth").scope
+    txn.view(tokens.tokens_prefix(scope)).delete("salt")
+    await node.consensus.propose(txn.batch(), timeout_s=10)
+
+
+async def test_first_logins_of_a_namespace_create_its_salt_but_a_lost_one_is_not_replaced() -> None:
+    node = await CoreNode().bootstrap()
+    await node.ask("update", "sys/namespaces/team")
+    await node.ask("update", "team/sys/auth/approle", {"type": "approle"})
+    role = {"role_id": "app", "bind_secret_id": False, "token_bound_cidrs": "10.0.0.0/8"}
+    await node.ask("update", "team/auth/approle/role/app", role)
+    client = {"namespace": "team", "remote_address": "10.0.0.1:1"}
+
+    async def log_in() -> str:
+        return await node.token_by("auth/approle/login", {"role_id": "app"}, token="", **client)
+
+    await remove_salt(node)  # as on a secondary that has just received the namespace
+    for token in await asyncio.gather(log_in(), log_in(), log_in()):
+        await node.ask("read", "auth/token/lookup-self", token=token, **client)
+    await remove_salt(node)
+    with pytest.raises(Unavailable):
+        await log_in()
