@@ -1,7 +1,8 @@
 """All watches of a node: reports locally applied changes to each watch for as long as it is authorized.
 
-There are four tasks. One reports changes in apply order, and one publishes events. One re-authorizes a watch, pausing
-it meanwhile, when an input of its authorization changes. One runs a shared read barrier for heartbeats.
+There are four tasks. One reports changes in apply order, and one publishes events. One runs a shared read barrier for
+heartbeats. One reviews the watches that are paused because an input of their authorization changed. It starts a task
+for each re-authorization, which may wait for a secret's key in an HSM.
 
 `Core.access` authorizes the watch like a read or a list, and the engine's `Subject` describes each change. An unwatched
 change costs one index lookup.
@@ -154,7 +155,10 @@ class Watches:
         self._to_reauthorize: OrderedDict[Watch, set[int]] = OrderedDict()
         """The paused watches, each with the indexes of the requests whose authorization is known to be outdated."""
         self._to_review = asyncio.Event()
-        self._reviewed: Watch | None = None
+        self._reviewed: dict[Watch, set[int] | None] = {}
+        """The watches under review, each with its next entry in `_to_reauthorize` if it was paused again meanwhile."""
+        self._reauthorizations: set[asyncio.Task[None]] = set()
+        self._turn = asyncio.Lock()
         self._position_at = position_at
         self._state_changes = 0
         """Counts the applies and the replacements of the state."""
@@ -180,7 +184,9 @@ class Watches:
 
     async def stop(self) -> None:
         """End all watches. Idempotent, and safe without `start`."""
-        tasks, self._tasks = self._tasks, []
+        tasks = [*self._tasks, *self._reauthorizations]
+        self._tasks = []
+        self._reauthorizations.clear()
         self._end_all(_stopping())
         if tasks:
             self._unsubscribe()
@@ -267,7 +273,7 @@ class Watches:
         if since:
             await self._notify_missed(watch, since)
         self._beat(watch, _Current(self._applied_to, asked_s))
-        if watch not in self._to_reauthorize and watch is not self._reviewed:
+        if watch not in self._to_reauthorize and watch not in self._reviewed:
             watch.release()
 
     # --- authorization
@@ -280,7 +286,7 @@ class Watches:
             accesses = dict(enumerate(watch.accesses))
             for count, index in enumerate(sorted(indexes), 1):
                 if not count % _AUTHORIZED_PER_ITERATION:
-                    await asyncio.sleep(0)
+                    await (self._wait_for_turn() if watch in self._reviewed else asyncio.sleep(0))
                 request = watch.requests[index]
                 access = await self._access(request, before=accesses.get(index), check=check)
                 accesses[index] = access.share_with(accesses.values())  # now, since a whole fleet may be connecting
@@ -335,8 +341,12 @@ class Watches:
     def _schedule_review(self, watch: Watch, indexes: Iterable[int] | None = None) -> None:
         """Pause a watch until its table entries are compared and some requests, by default all, are re-authorized."""
         watch.hold()
-        self._to_reauthorize.setdefault(watch, set()).update(range(len(watch.requests)) if indexes is None else indexes)
-        self._to_review.set()
+        outdated = set(range(len(watch.requests)) if indexes is None else indexes)
+        if watch in self._reviewed:
+            self._reviewed[watch] = outdated.union(self._reviewed[watch] or ())
+        else:
+            self._to_reauthorize.setdefault(watch, set()).update(outdated)
+            self._to_review.set()
 
     def _check_expiry(self, watch: Watch) -> None:
         for inputs in watch.inputs:
@@ -349,25 +359,46 @@ class Watches:
         count = 0
         while self._to_reauthorize:
             watch, outdated = self._to_reauthorize.popitem(last=False)
-            self._reviewed = watch
+            self._reviewed[watch] = None
             try:
                 if not all([await inputs.match_tables() for inputs in watch.inputs]):
                     outdated.update(range(len(watch.requests)))
-                if outdated and not watch.ended:
-                    await self._admit(watch, outdated)
-            except Fatal:
+            except BaseException:
+                del self._reviewed[watch]
                 raise
-            except HoldfastError as error:
-                watch.end(error)
-            finally:
-                self._reviewed = None
-            if watch not in self._watches:
-                self._unregister(watch)
-            elif watch not in self._to_reauthorize:
-                watch.release()
+            if outdated and not watch.ended:
+                task = asyncio.create_task(self._reauthorize(watch, outdated), name="watches reauthorize")
+                self._reauthorizations.add(task)
+                task.add_done_callback(self._reauthorizations.discard)
+            else:
+                self._finish_review(watch)
             count += 1
             if outdated or not count % NOTIFIED_PER_ITERATION:
-                await asyncio.sleep(0)
+                await self._wait_for_turn()
+
+    async def _wait_for_turn(self) -> None:
+        """Yield to the event loop. All reviews take turns, so together they block it no longer than one does."""
+        async with self._turn:
+            await asyncio.sleep(0)
+
+    async def _reauthorize(self, watch: Watch, outdated: set[int]) -> None:
+        try:
+            await self._admit(watch, outdated)
+        except Exception as error:  # noqa: BLE001  no failure may resume the watch
+            if isinstance(error, HoldfastError) and not isinstance(error, Fatal):
+                watch.end(error)
+            else:
+                self._fail(error)
+        self._finish_review(watch)
+
+    def _finish_review(self, watch: Watch) -> None:
+        outdated = self._reviewed.pop(watch)
+        if watch not in self._watches:
+            self._unregister(watch)
+        elif outdated is None:
+            watch.release()
+        else:
+            self._schedule_review(watch, outdated)
 
     # --- notifications
 
@@ -532,12 +563,17 @@ class Watches:
         while True:
             try:
                 await work()
-            except Exception as error:
+            except Exception as error:  # noqa: BLE001  `_fail` reports it
+                self._fail(error)
                 if is_local_damage(error):
-                    self._runtime.on_fatal(error)
                     return
-                log.exception("watches_failed")
-                self._end_all(Unavailable("this node lost track of the changes to report: start the watch again"))
+
+    def _fail(self, error: Exception) -> None:
+        if is_local_damage(error):
+            self._runtime.on_fatal(error)
+        else:
+            log.error("watches_failed", exc_info=error)
+        self._end_all(Unavailable("this node lost track of the changes to report: start the watch again"))
 
     def _end_all(self, error: HoldfastError) -> None:
         for watch in self._watches:

@@ -16,6 +16,7 @@ from support.watches import new_watches
 from holdfast.core.request import Request
 from holdfast.core.watch import Access, Heartbeat, Watch
 from holdfast.engines.kv.engine import VERSIONED_SECRETS
+from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.transit.engine import TransitEngine
 from holdfast.proto.errors import HoldfastError, PermissionDenied
 from holdfast.storage.transaction import Transaction
@@ -281,6 +282,29 @@ async def test_a_replaced_state_ends_the_watches_that_it_denies() -> None:
         rig.watches._unsubscribe = rig.node.consensus.subscribe(rig.watches._applied)
         rig.watches.disturbed()
         assert await rig.find_watch_error(1) == PermissionDenied.reason
+        assert await rig.compare()
+
+
+async def test_a_hanging_key_delays_only_its_own_watches(monkeypatch: pytest.MonkeyPatch) -> None:
+    is_called = asyncio.Event()
+    responds = asyncio.Event()
+
+    async def decrypt(subrequest: Any, key: str, record: bytes) -> bytes:
+        if key:
+            is_called.set()
+            await responds.wait()
+        return await transit_decrypt(subrequest, key, record)
+
+    async with running(ENCRYPTING) as rig:
+        monkeypatch.setattr("holdfast.engines.kv.records.transit_decrypt", decrypt)
+        await rig.take("rotate key")
+        await is_called.wait()
+        await rig.take("allow")
+        assert not await rig.find_watch_error(0)
+        await rig.take("delete policy")
+        assert await rig.find_watch_error(0) == PermissionDenied.reason
+        assert not rig.open[1].ended
+        responds.set()
         assert await rig.compare()
 
 
