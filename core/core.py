@@ -56,7 +56,7 @@ from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.batch import BatchReader
-from holdfast.core.reads.cache_check import CACHE_CHECK, CacheCheck
+from holdfast.core.reads.cache_check import CACHE_ADMISSION, CACHE_CHECK, CacheCheck
 from holdfast.core.reads.decision_cache import DecisionCache, OnAuthorized
 from holdfast.core.reads.forwarding import ReadForwarder
 from holdfast.core.reads.read_check import ReadCheck
@@ -283,6 +283,8 @@ class Core:
             if self._in_flight > self._settings.limits.unshared_max:
                 tenant, request = await self._slots.acquire(request)
                 check_serving()
+            if request.needs == CACHE_ADMISSION:
+                return await self._cache_check.admit(request)
             if request.needs == CACHE_CHECK:
                 if not await self.inspector.has_use_limit(request.token, request.remote_address):
                     return await self._cache_check.serve(request)

@@ -14,6 +14,7 @@ from holdfast.core.pipeline.call import Call, CallKind
 from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.inspector import Inspector
 from holdfast.core.pipeline.intake import Intake
+from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS_MAX
 from holdfast.core.policy.engine import PATHS_MAX
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.policy.rules import Capability
@@ -25,6 +26,9 @@ from holdfast.storage.transaction import Transaction
 
 CACHE_CHECK = "check of cached secrets"
 """The `Request.needs` of such a request. Its only parameter is `paths`, a list of strings that is not empty."""
+
+CACHE_ADMISSION = "admission to a cache"
+"""The `Request.needs` of a gateway's own question whether the check would pass for the parameter `path`."""
 
 _READS_MAX = 8
 """The number of paths that are checked before yielding to other tasks. Each can decrypt a secret of 1 MiB."""
@@ -45,6 +49,13 @@ class CacheCheck:
         await self.intake.apply_rate_limit(call)
         await self.intake.catch_up(call)
         return await self.intake.audited(call, self._check_all(call))
+
+    async def admit(self, request: Request) -> Response:
+        """Answer CACHE_ADMISSION in `is_cacheable`. It is part of a read that was already counted and audited."""
+        call = self.intake.accept(replace(request, needs=""), kind=CallKind.STREAM)
+        await self.intake.catch_up(call)
+        route = await self._resolve(request.namespace, request.data["path"])
+        return Response(data={"is_cacheable": await self.intake.within_deadline(call, self._may_serve(call, route))})
 
     async def _check_all(self, call: Call) -> Response:
         paths = list(dict.fromkeys(call.request.data["paths"]))
@@ -110,4 +121,23 @@ class CacheCheck:
             return read.route is None
         except (HoldfastError, NeedsAuthorization):
             return False
-        return checked.value in (ValueState.READABLE, ValueState.MISSING)
+        if checked.value not in (ValueState.READABLE, ValueState.MISSING):
+            return False
+        return await self._may_serve_versions(read, checked.other_versions)
+
+    async def _may_serve_versions(self, current: Call, numbers: tuple[int, ...]) -> bool:
+        """The proxy serves every version that it holds to each token that may read the current one."""
+        if len(numbers) > OTHER_VERSIONS_MAX:
+            return False
+        for number in numbers:
+            await asyncio.sleep(0)
+            request = replace(current.request, data={"version": str(number)})
+            read = self.intake.accept(request, current.deadline, CallKind.STREAM)
+            read.network_rule_counted = True
+            try:
+                await self.intake.committer.current(read, self.reads.check)
+            except Fatal:
+                raise
+            except (HoldfastError, NeedsAuthorization):
+                return False
+        return True

@@ -18,6 +18,7 @@ from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin.contract import Subrequest
+from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS
 from holdfast.core.policy.acl import Decision
 from holdfast.core.policy.conditions import Window
 from holdfast.core.quotas.limiter import rules_path
@@ -48,6 +49,8 @@ class CheckedRead:
     admitted: Admitted
     value: ValueState
     inputs: Inputs
+    other_versions: tuple[int, ...]
+    """See `OTHER_VERSIONS`. They are not checked."""
 
 
 class _MountRecorder:
@@ -94,7 +97,7 @@ class ReadCheck:
         try:
             admitted = await self.admission.admit_cached(call, txn, began) or await self._admit(call, txn)
             subrequests = _SubrequestRecorder(admitted.context.subrequest)
-            value = await _try_handler(admitted, subrequests)
+            value, other_versions = await _try_handler(admitted, subrequests)
         finally:
             call.decisions = None
             call.trail.take_subrequest_lines()  # nobody receives the decrypted value
@@ -108,7 +111,7 @@ class ReadCheck:
             windows=_find_open_windows(decisions, began, self.intake.runtime.now()),
             keyring=keyring,
         )
-        return CheckedRead(admitted=admitted, value=value, inputs=inputs)
+        return CheckedRead(admitted=admitted, value=value, inputs=inputs, other_versions=other_versions)
 
     async def _admit(self, call: Call, txn: Transaction) -> Admitted:
         target = await self.admission.locate(call, txn)
@@ -148,20 +151,24 @@ class ReadCheck:
         )
 
 
-async def _try_handler(admitted: Admitted, subrequests: _SubrequestRecorder) -> ValueState:
+async def _try_handler(admitted: Admitted, subrequests: _SubrequestRecorder) -> tuple[ValueState, tuple[int, ...]]:
+    """Return the state of the value, and the secret's other versions."""
     route = admitted.route
     is_kv = route.mount is not None and route.mount.type == "kv" and not route.is_binary
     if not is_kv or route.spec.writes or admitted.context.operation is not Operation.READ:
-        return ValueState.UNCHECKED
+        return ValueState.UNCHECKED, ()
     context = replace(admitted.context, elsewhere=subrequests, as_stored=True)
     try:
-        data = (await run_handler(replace(admitted, context=context))).data or {}
+        response = await run_handler(replace(admitted, context=context))
     except (NotFound, FailedPrecondition) as error:
         if subrequests.was_called:
             raise
-        return ValueState.MISSING if isinstance(error, NotFound) and not error.details else ValueState.WITHDRAWN
-    is_deleted = data.keys() == {"data", "metadata"} and data["data"] is None
-    return ValueState.WITHDRAWN if is_deleted else ValueState.READABLE
+        is_missing = isinstance(error, NotFound) and not error.details
+        return (ValueState.MISSING if is_missing else ValueState.WITHDRAWN), ()
+    data = response.data or {}
+    if data.keys() == {"data", "metadata"} and data["data"] is None:
+        return ValueState.WITHDRAWN, ()
+    return ValueState.READABLE, (response.derived or {}).get(OTHER_VERSIONS, ())
 
 
 def _find_open_windows(decisions: Iterable[Decision], began: datetime, now: datetime) -> tuple[Window, ...]:

@@ -27,6 +27,7 @@ from holdfast.common.kv_paths import missing_secret
 from holdfast.core.plugin import MALFORMED, HandlerContext, Response, StorageView, StoredJson
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord, NewerRecord, undecodable
 from holdfast.core.plugin.helpers.azure_vault import is_protected_vault
+from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS, OTHER_VERSIONS_MAX
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.capacity import METADATA_BYTES_MAX
 from holdfast.engines.kv.contents import Content, Form
@@ -275,7 +276,17 @@ class CachedSecret:
         key = number, data is None
         if (derived := self._derived.get(key)) is None:
             derived = self._derived[key] = {"metadata": version_metadata(self.secret, number)}
+            if number == self.secret.current:
+                derived[OTHER_VERSIONS] = _select_other_versions(self.secret)
         return Response(data={"data": data, "metadata": derived["metadata"].copy()}, derived=derived)
+
+
+def _select_other_versions(secret: Secret) -> tuple[int, ...]:
+    """Return each version with a transit key, or else one that shows whether a policy allows reads by number."""
+    current = secret.current
+    others = [number for number, version in secret.versions.items() if number != current and not version.destroyed]
+    encrypted = [number for number in others if secret.versions[number].key]
+    return tuple(encrypted[: OTHER_VERSIONS_MAX + 1] or others[:1])
 
 
 def new_secret(ctx: HandlerContext, created: datetime | None = None) -> Secret:

@@ -263,7 +263,9 @@ class VaultGateway:
     async def _is_cacheable(self, parsed: VaultRequest, call: Call, response: Response) -> bool:
         if not proxy_cache.is_checkable(parsed, call, response):
             return False
-        return await self._has_unlimited_uses(call.token, call.remote_address)
+        if not await self._has_unlimited_uses(call.token, call.remote_address):
+            return False
+        return await proxy_cache.allows_other_versions(self._handle, parsed, call, response)
 
 
 def _explain_unrouted(parsed: VaultRequest, route: ResolvedRoute, call: Call, error: NotFound) -> VaultResponse:

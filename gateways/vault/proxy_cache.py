@@ -7,18 +7,19 @@ it ignores every error of that check, unless the message has "permission denied"
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 
 import msgspec
 
 from holdfast.core.mounts.kv_paths import NOT_KV_PREFIXES
 from holdfast.core.mounts.resolved_route import Routes
-from holdfast.core.reads.cache_check import CACHE_CHECK
+from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS
+from holdfast.core.reads.cache_check import CACHE_ADMISSION, CACHE_CHECK
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.asgi import Scope
-from holdfast.gateways.common.call import Call
+from holdfast.gateways.common.call import Call, request_of
 from holdfast.gateways.vault.requests import VaultRequest
-from holdfast.proto.errors import Cancelled, HoldfastError, PermissionDenied, Unauthenticated, Unavailable
+from holdfast.proto.errors import Cancelled, Fatal, HoldfastError, PermissionDenied, Unauthenticated, Unavailable
 
 _BACKUP = Routes("kv: backup/{path...}")
 
@@ -71,6 +72,21 @@ def is_checkable(parsed: VaultRequest, call: Call, response: Response) -> bool:
     if parsed.route.engine != "kv" or (parsed.route.is_versioned_kv and parsed.route in _BACKUP):
         return False
     return parsed.operation is Operation.READ and not (parsed.data or call.mfa or response.wrap_info)
+
+
+async def allows_other_versions(
+    handle: Callable[[Request], Awaitable[Response]], parsed: VaultRequest, call: Call, response: Response
+) -> bool:
+    """Return whether the caller may read a secret's other versions, which a cached response would give it."""
+    if not parsed.route.is_versioned_kv or (response.derived or {}).get(OTHER_VERSIONS) == ():
+        return True
+    query = request_of(call, Operation.UPDATE, "sys/capabilities-self", {"path": parsed.path}, needs=CACHE_ADMISSION)
+    try:
+        return (await handle(query)).data == {"is_cacheable": True}
+    except Fatal:
+        raise
+    except HoldfastError:
+        return False
 
 
 def _user_agent(scope: Scope) -> bytes:

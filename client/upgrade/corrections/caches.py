@@ -8,7 +8,7 @@ CORRECTIONS = (
     Correction(
         area="Vault Proxy's access check",
         change="For a `PUT` of only the list `paths` from Vault's Go library, `sys/capabilities-self` omits `read`"
-        " where reading a KV secret would fail. Its"
+        " where reading a KV secret, or an earlier version of it, would fail. Its"
         " rejections, as by a rate limit or a locked namespace, have status 403",
         action="In a Go program that needs only what the policies grant, use `POST`",
         reason="security",
@@ -17,7 +17,8 @@ CORRECTIONS = (
     Correction(
         area="Vault Proxy's cache",
         change="Through Vault Proxy, a KV list, a backup, and a read with a parameter, wrapping, MFA, an approval or a"
-        " use-limited token have an empty `mount_type`, and are not cached",
+        " use-limited token have an empty `mount_type`, and are not cached. So has a secret whose earlier versions"
+        " the token cannot read",
         action="Restart each proxy after the upgrade. Read without `version` what must be served during an outage",
         reason="security",
         check="your clients and scripts",

@@ -139,6 +139,29 @@ def test_restriction_ends_access_to_a_cached_secret(tenant: Tenant, restriction:
     assert not tenant.is_cached(token)
 
 
+EARLIER_VERSION_RESTRICTIONS = {
+    "retired key": ("transit/keys/app/config", {"min_decryption_version": 2}),
+    "denied parameter": ("sys/policies/acl/app", policy('denied_parameters = { "version" = [] }')),
+}
+
+
+@pytest.mark.parametrize("restriction", EARLIER_VERSION_RESTRICTIONS)
+def test_restriction_ends_access_to_an_earlier_version(tenant: Tenant, restriction: str) -> None:
+    token = tenant.create_token()
+    earlier = f"{SECRET}?version=1"
+    eventually(lambda: tenant.is_cached(token), "the secret is cached")
+    tenant.write("transit/keys/app/rotate")
+    tenant.write(SECRET, data={"password": "second"})
+    assert tenant.is_cached(token, earlier)
+    newcomer = tenant.create_token()
+    eventually(lambda: tenant.is_cached(newcomer), "a secret with several versions is cached")
+    path, data = EARLIER_VERSION_RESTRICTIONS[restriction]
+    tenant.write(path, **data)
+    eventually(lambda: not tenant.get(token, earlier).ok, "access ends")
+    assert '"second"' in tenant.get(token).text
+    assert not tenant.get(token, earlier).ok
+
+
 def test_locked_namespace_ends_access_to_a_cached_secret(tenant: Tenant) -> None:
     token = tenant.create_token()
     eventually(lambda: tenant.is_cached(token), "the secret is cached")

@@ -72,6 +72,15 @@ async def test_each_spelling_of_a_restricted_path_loses_read(path: str) -> None:
     assert (await check(node, token, {"paths": [path]}))[path] == ["update"]
 
 
+async def test_token_that_may_not_read_earlier_versions_loses_read() -> None:
+    node, token = await start()
+    rule = f'path "{PLAIN}" {{\ncapabilities = ["read"]\ndenied_parameters = {{ "version" = [] }}\n}}'
+    await node.ask("update", PLAIN, {"data": {"a": "c"}})
+    assert "read" in (await check(node, token, {"paths": [PLAIN]}))[PLAIN]
+    await node.ask("update", "sys/policies/acl/app", {"policy": rule})
+    assert (await check(node, token, {"paths": [PLAIN]}))[PLAIN] == ["deny"]
+
+
 async def test_use_limited_token_is_another_caller() -> None:
     node, token = await start(num_uses=1)
     assert "read" in (await check(node, token, {"paths": [PLAIN]}))[PLAIN]
