@@ -112,6 +112,19 @@ async def _list_page(txn: Transaction, retention: Retention, change: Repointing,
     records.save(txn, f"{_PROGRESS}/{retention.mount}.{retention.number}", _Progress(after=after))
 
 
+async def has_leased_user(view: StorageView, username: str) -> bool:
+    """Return whether one of a mount's leases in this cluster has this user. It may read all of them."""
+    if not isinstance(view, View):  # there are no leases outside a node
+        return False
+    txn = transaction_of(view)
+    after = ""
+    while True:
+        leases, after = await txn.unchecked(_read_page(txn, view.prefix.rpartition("/")[2], after))
+        is_found = any(private.get("username") == username for private in leases.values())
+        if is_found or not after:
+            return is_found
+
+
 async def _read_page(txn: Transaction, mount: str, after: str) -> tuple[dict[str, Mapping[str, Any]], str]:
     """Return the private data of some of a mount's leases by ID, and the next position, which is empty at the end."""
     view = txn.view(store.LEASES_PREFIX)

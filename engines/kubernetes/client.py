@@ -25,6 +25,10 @@ ROLE, CLUSTER_ROLE = "Role", "ClusterRole"
 _REVIEW = "authorization.k8s.io/v1/selfsubjectaccessreviews"
 _RBAC = "rbac.authorization.k8s.io"
 _MANAGED_BY = {"app.kubernetes.io/managed-by": "Holdfast"}
+_NAME_TAKEN = (
+    "the Kubernetes API server already has an object with the generated name (HTTP status 409): add {{random 20}} to"
+    " name_template"
+)
 
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
@@ -94,6 +98,19 @@ class KubernetesClient:
         if not (response.get("status") or {}).get("allowed"):
             raise FailedPrecondition("the API server does not let service_account_jwt create serviceaccounts/token")
 
+    def check_name(self, config: Config, account: Account, selector: str, until: Deadline) -> None:
+        """Raise a HoldfastError if an object has the account's name. A dry run needs no permission to read."""
+        try:
+            server = _server(config)
+            _check_namespace(server, account, selector, until)
+            for collection, manifest in _objects(account):
+                # A binding may be rejected only because its role does not exist yet.
+                response = server.ask("POST", f"{collection}?dryRun=All", manifest, until=until, taken=range(400, 429))
+                if response.status == 409:
+                    raise FailedPrecondition(_NAME_TAKEN)
+        except NothingDone as nothing:
+            raise nothing.error from None
+
     def token(
         self, config: Config, account: Account, audiences: tuple[str, ...], ttl_s: int, selector: str, until: Deadline
     ) -> Token:
@@ -102,11 +119,7 @@ class KubernetesClient:
         `selector` is a label selector that the namespace must match; empty allows any namespace.
         """
         server, tokens = _server(config), list[Token]()
-        if selector:
-            namespace = server.ask("GET", f"/api/v1/namespaces{quoted(account.namespace)}", until=until).data
-            if not matches_selector(selector, namespace.get("metadata", {}).get("labels") or {}):
-                message = "the role does not allow this namespace: see allowed_kubernetes_namespace_selector"
-                raise NothingDone(InvalidArgument(message, field="kubernetes_namespace"))
+        _check_namespace(server, account, selector, until)
         spec: dict[str, Any] = {"expirationSeconds": ttl_s} | ({"audiences": list(audiences)} if audiences else {})
 
         def request_token() -> None:
@@ -118,9 +131,10 @@ class KubernetesClient:
             lifetime_s = int((response.get("spec") or {}).get("expirationSeconds") or ttl_s)
             tokens.append(Token(str(status["token"]), lifetime_s, status.get("expirationTimestamp")))
 
-        in_order(
-            *(partial(server.ask, "POST", path, body, until=until) for path, body in _objects(account)), request_token
-        )
+        if account.role:
+            in_order(partial(_create_objects, server, account, until), request_token)
+        else:
+            request_token()
         return tokens[0]
 
     def remove(self, config: Config, account: Account, until: Deadline) -> bool:
@@ -133,6 +147,32 @@ class KubernetesClient:
 
         attempt_all(partial(delete, collection) for collection, _ in _objects(account))
         return any(status != 404 for status in statuses)
+
+
+def _check_namespace(server: Server, account: Account, selector: str, until: Deadline) -> None:
+    if selector:
+        namespace = server.ask("GET", f"/api/v1/namespaces{quoted(account.namespace)}", until=until).data
+        if not matches_selector(selector, namespace.get("metadata", {}).get("labels") or {}):
+            message = "the role does not allow this namespace: see allowed_kubernetes_namespace_selector"
+            raise NothingDone(InvalidArgument(message, field="kubernetes_namespace"))
+
+
+def _create_objects(server: Server, account: Account, until: Deadline) -> None:
+    """Undo the creation here if a name is taken, because a revocation would also delete the other owner's object."""
+    created: list[str] = []
+    try:
+        for collection, manifest in _objects(account):
+            if server.ask("POST", collection, manifest, until=until, taken=(409,)).status == 409:
+                break
+            created.append(collection + quoted(account.name))
+        else:
+            return
+    except NothingDone as nothing:
+        if created:
+            raise nothing.error from None
+        raise
+    attempt_all(partial(server.ask, "DELETE", path, until=until, taken=(404,)) for path in created)
+    raise NothingDone(FailedPrecondition(_NAME_TAKEN))
 
 
 def for_revocation(account: Account) -> Account:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Mapping, Sequence
+from functools import partial
 from typing import Annotated, Any
 
 import msgspec
@@ -44,7 +45,7 @@ from holdfast.core.plugin.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.kubernetes.client import CLUSTER_ROLE, ROLE, Account, Config, KubernetesClient, for_revocation
 from holdfast.engines.kubernetes.manifests import Rules, parse_rules
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
@@ -207,6 +208,7 @@ class KubernetesEngine:
                         _CREDS,
                         writes=True,
                         serialize=False,
+                        calls_external=True,
                         presentation=UNCONFIRMED,
                     )
                 },
@@ -338,6 +340,8 @@ class KubernetesEngine:
         account = self._account(ctx, role, namespace)
         audiences = ctx.data["audiences"] or role.token_default_audiences
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
+        if account.role and usernames.risks(role.name_template):
+            await ctx.compute(partial(self._cluster.check_name, config, account, selector, Deadline(SIDE_EFFECT_S)))
         lifetime_s = 0
 
         async def make(context: SideEffectContext) -> Mapping[str, str]:

@@ -13,7 +13,7 @@ import msgspec
 
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written
 from holdfast.core.plugin.helpers.http_json import Server, quoted
-from holdfast.core.plugin.side_effects import Deadline, in_order
+from holdfast.core.plugin.side_effects import Deadline, NothingDone, in_order
 from holdfast.proto.errors import FailedPrecondition
 
 _ADMINISTRATOR = "administrator"
@@ -55,6 +55,13 @@ class RabbitmqClient:
         tags = identity.get("tags", "") if isinstance(identity, dict) else ""
         if _ADMINISTRATOR not in (tags.split(",") if isinstance(tags, str) else tags):
             raise FailedPrecondition(f"the user cannot create other users: give it the RabbitMQ tag {_ADMINISTRATOR}")
+
+    def has_user(self, connection: Connection, name: str, until: Deadline) -> bool:
+        """Return whether a user exists. For a handler, so it raises only a HoldfastError."""
+        try:
+            return _server(connection).ask("GET", f"/api/users{quoted(name)}", until=until, taken=(404,)).status != 404
+        except NothingDone as nothing:
+            raise nothing.error from None
 
     def make_user(self, connection: Connection, role: Role, name: str, password: str, until: Deadline) -> None:
         """Create a user with the role's tags and permissions."""

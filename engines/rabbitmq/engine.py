@@ -15,7 +15,7 @@ import msgspec
 
 from holdfast.common import insecure, json_codec
 from holdfast.common.random_text import random_text
-from holdfast.core.leases.repointing import Repointing
+from holdfast.core.leases.repointing import Repointing, has_leased_user
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -43,7 +43,7 @@ from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRej
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
@@ -176,7 +176,12 @@ class RabbitmqEngine:
                 "creds/{name}",
                 {
                     Operation.READ: OperationSpec(
-                        self.creds, "Create a dynamic user.", writes=True, serialize=False, presentation=UNCONFIRMED
+                        self.creds,
+                        "Create a dynamic user.",
+                        writes=True,
+                        serialize=False,
+                        calls_external=True,
+                        presentation=UNCONFIRMED,
                     )
                 },
                 "Generates dynamic RabbitMQ credentials.",
@@ -256,6 +261,8 @@ class RabbitmqEngine:
         lease = await find(view, LEASE, LeaseConfig) or LeaseConfig(ttl=0, max_ttl=0)
         template_data = usernames.TemplateData(ctx.caller.display_name or "token", name, ctx.now, ctx.random_bytes)
         user = usernames.generate(connection.username_template or TEMPLATE, template_data)
+        if usernames.risks(connection.username_template):
+            await self._check_name(ctx, view, connection, user)
         password = (
             await ctx.make_password(connection.password_policy)
             if connection.password_policy
@@ -272,6 +279,15 @@ class RabbitmqEngine:
             lease=NewLease(ttl_s=lease.ttl, max_ttl_s=lease.max_ttl, private=private),
             act=SideEffect(do=make),
         )
+
+    async def _check_name(self, ctx: HandlerContext, view: StorageView, connection: Connection, user: str) -> None:
+        """RabbitMQ would overwrite another owner's user, and the revocation would delete it."""
+        exists = await ctx.compute(self._broker.has_user, connection, user, Deadline(SIDE_EFFECT_S))
+        if exists and not await has_leased_user(view, user):
+            raise FailedPrecondition(
+                "RabbitMQ already has a user with the generated name, and it belongs to none of this mount's leases in"
+                " this cluster: add {{random 20}} to username_template"
+            )
 
     async def import_lease(self, lease: ImportedLease, view: StorageView) -> Mapping[str, Any]:  # noqa: ARG002
         """Return the private data of an imported lease."""

@@ -15,6 +15,14 @@ CORRECTIONS = (
         check=mounts("ldap"),
     ),
     Correction(
+        area="names without a random part",
+        change="A `rabbitmq` mount does not overwrite a user that none of its leases in the cluster has. A `kubernetes`"
+        " mount does not delete an existing role or binding of the generated name",
+        action="Add a random part to `username_template`",
+        reason="safety",
+        check="the `username_template` of each `rabbitmq` engine",
+    ),
+    Correction(
         area="attachments of IAM users",
         change="A revoked IAM user is deleted with its console password, MFA devices and other credentials",
         action="Let the engine list and delete those, if your users get them",

@@ -150,3 +150,25 @@ def test_cluster_issues_and_revokes_a_service_account(running: Running, kubernet
         eventually(lambda: may_list_pods(kubernetes, "shop", token), "the authorizer's cache has the new binding")
         client.logical.write("sys/leases/revoke", {"lease_id": issued.lease_id})
     eventually(lambda: objects(kubernetes) == before, "the account, its role and its binding are deleted")
+
+
+@pytest.mark.parametrize("has_dry_run", [True, False])
+async def test_another_owners_role_of_the_same_name_stays(
+    kubernetes: KubeServer, has_dry_run: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each of the two defenses suffices."""
+    skipped = "_create_objects" if has_dry_run else "KubernetesClient.check_name"
+    roles = "/apis/rbac.authorization.k8s.io/v1/namespaces/shop/roles"
+    node = await mounted_node(KubernetesEngine(), written(kubernetes, web=MADE | {"name_template": "v-fixed"}))
+    request = ("update", "kubernetes/creds/web", {"kubernetes_namespace": "shop"})
+    kubernetes.ask(roles, {"metadata": {"name": "v-fixed"}})
+    before = objects(kubernetes)
+    with monkeypatch.context() as patch:
+        patch.setattr(f"holdfast.engines.kubernetes.client.{skipped}", lambda *_: None)
+        with pytest.raises(FailedPrecondition, match="409"):
+            await node.ask(*request)
+    await node.jobs.expire_leases()
+    assert objects(kubernetes) == before
+    kubernetes.read(f"{roles}/v-fixed", method="DELETE")
+    await node.ask(*request)
+    await node.ask("delete", "sys/mounts/kubernetes")

@@ -63,6 +63,18 @@ async def test_rejected_request_leaves_no_user_and_echoes_nothing(broker: Rabbit
     assert "s3cr3t" not in repr(refused.value)
 
 
+async def test_fixed_name_is_shared_by_leases_but_not_taken_from_another_owner(broker: RabbitMq) -> None:
+    records = written(broker) | {f"roles/{ADMIN}": ROLE}
+    records["config/connection"]["username_template"] = "{{.RoleName}}"
+    node = await mounted_node(RabbitmqEngine(), records)
+    with pytest.raises(FailedPrecondition, match="already has a user"):
+        await node.ask("read", f"rabbitmq/creds/{ADMIN}")
+    for _ in range(2):
+        assert broker.ask("whoami", "web", (await node.ask("read", "rabbitmq/creds/web"))["password"])
+    await node.ask("delete", "sys/mounts/rabbitmq")
+    assert not broker.users()
+
+
 async def test_interrupted_creation_leaves_no_user(broker: RabbitMq, monkeypatch: pytest.MonkeyPatch) -> None:
     ask = ("read", "creds/web", {})
     assert await check_no_orphaned_credentials(monkeypatch, RabbitmqEngine, written(broker), ask, broker.users) >= 4
