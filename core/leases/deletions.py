@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from holdfast.core.leases.obligations import hand_over
+from holdfast.core.leases.obligations import hand_over, keep_all
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, MountTable
 from holdfast.core.outbound.caller import calling_for
@@ -27,6 +27,9 @@ from holdfast.storage.transaction import Transaction
 
 _NAMED_MAX = 5
 """How many deletions an error names."""
+
+_PAGE = 500
+"""How many deletions one write gives up."""
 
 _UNREADABLE = "the object of an unreadable record"
 
@@ -178,6 +181,21 @@ async def abandon(deletions: Sequence[Deletion], txn: Transaction) -> list[str]:
             await deletion.queue.hook.store.cancel(deletion.queue.view(txn), deletion.name)
         left_in_place.note(txn, deletion.queue.full_path, [deletion.description])
     return warn_of_remaining(deletions)
+
+
+async def abandon_excess(queues: Sequence[DeletionQueue], txn: Transaction) -> list[str]:
+    """Give up a page of the deletions that would not fit into the write that removes their mounts. Return warnings."""
+    deletions = await txn.unchecked(find_deletions(queues, txn))
+    readable = [deletion for deletion in deletions if deletion.obligation is not None]
+    return await abandon(readable[_PAGE : 2 * _PAGE], txn)
+
+
+async def keep_excess(queues: Sequence[DeletionQueue], txn: Transaction) -> bool:
+    """Queue a page of the deletions that did not fit into that write. Return whether there were any."""
+    written_bytes = txn.written_bytes
+    async for queue in paced(queues):
+        await keep_all(txn, queue.mount.records(queue.scope), queue.full_path)
+    return txn.written_bytes > written_bytes
 
 
 def warn_of_remaining(deletions: Sequence[Deletion]) -> list[str]:

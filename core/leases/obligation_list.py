@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from holdfast.core.leases import store
 from holdfast.core.leases.deletions import DeletionQueue, describe_in_use, find_deletions, find_queues
 from holdfast.core.leases.obligations import find_kept, namespace_path, obligation_id
+from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import (
@@ -20,7 +21,8 @@ from holdfast.core.plugin import (
     left_in_place,
     records,
 )
-from holdfast.core.plugin.hooks import Hooks
+from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER
+from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.left_in_place import LeftInPlace
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.times import rfc3339
@@ -58,7 +60,10 @@ class ObligationList:
         async for scope in paced(namespaces.scopes()):
             table = await find_mount_table(txn, scope) or MountTable({})
             enabled.update(table.by_uuid)
-            for queue in find_queues(self._plugins, scope, table) if ctx.scope.contains(scope) else ():
+            if not ctx.scope.contains(scope):
+                continue
+            items += [item async for item in self._list_hsm_keys(txn, scope, table)]
+            for queue in find_queues(self._plugins, scope, table):
                 items += [item async for item in _list_enabled(txn, queue)]
         leases = txn.view(store.LEASES_PREFIX)
         async for folder in scan(leases, "mount"):
@@ -70,6 +75,13 @@ class ObligationList:
             if namespaces.locate("", item["mount"]).scope.path.startswith(ctx.scope.path)
             and not namespaces.locked(item["mount"])
         ]
+
+    async def _list_hsm_keys(self, txn: Transaction, scope: Scope, table: MountTable) -> AsyncIterator[_Item]:
+        async for path, mount in paced(table.mounts.items()):
+            inventory = self._plugins[mount.kind].get(mount.type, NO_HOOKS).inventory
+            if inventory.applies(mount.options) and any(objects.needs for objects in inventory.objects):
+                async for name in scan(txn.view(mount.records(scope)), LEFTOVER):
+                    yield _to_item(obligation_id(mount.uuid, name), scope.path + path, f"the HSM key {name}", "pending")
 
 
 async def _list_enabled(txn: Transaction, queue: DeletionQueue) -> AsyncIterator[_Item]:

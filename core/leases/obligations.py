@@ -23,7 +23,7 @@ from holdfast.core.plugin import Engine, StorageView, left_in_place
 from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.hooks import Hooks, hooks_by_type
 from holdfast.core.plugin.leasing import LeaseContext
-from holdfast.core.plugin.names import scan
+from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.obligations import FOLDER, Obligation, find_obligation
 from holdfast.core.plugin.removals import Removal, Removals, RemovalWaits
 from holdfast.core.tokens import tokens_prefix
@@ -32,7 +32,7 @@ from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction
 
 _WRITTEN_BYTES_MAX = 256 * 1024
-"""The size after which a transaction leaves further obligations to garbage collection."""
+"""The size after which a transaction leaves further obligations to a later one."""
 
 
 class KeptObligation(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,12 +71,13 @@ async def _fulfill(plugins: Mapping[str, Removals], context: LeaseContext, view:
         raise FailedPrecondition(error.message, details=EXPLAINED)
 
 
-async def keep_all(txn: Transaction, prefix: str) -> bool:
+async def keep_all(txn: Transaction, prefix: str, mount_path: str = "") -> bool:
     """Queue the obligations of the removed mount at a storage prefix, and return whether it has any."""
     has_any = False
     names = [name async for name in scan(txn, f"{prefix}/{FOLDER}") if not name.endswith("/")]
-    mount_path = await _former_path(txn, prefix) if names else ""
-    for name in names:
+    if names and not mount_path:
+        mount_path = await _former_path(txn, prefix)
+    async for name in paced(names):
         has_any = await hand_over(txn, prefix, mount_path, name) or has_any
     return has_any
 

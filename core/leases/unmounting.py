@@ -20,10 +20,12 @@ from holdfast.core.leases import expiration, revocation_jobs, store, tombstones
 from holdfast.core.leases.deletions import (
     Attempts,
     abandon,
+    abandon_excess,
     find_deletions,
     find_queues,
     finish_deletions,
     keep_deletions,
+    keep_excess,
     note_in_use,
     warn_of_remaining,
 )
@@ -53,6 +55,9 @@ _HELD = "the leases are not revoked, because this cluster changes no external sy
 _UNFINISHED = "the remaining leases are being deleted in the background"
 
 _POLL_S = 0.25
+
+_QUEUEING_S = 5.0
+"""How long after TIMEOUT_S a request queues obligations. Garbage collection queues the rest."""
 
 SecondariesNeed = Callable[[Collection[str], int], bool]
 """See `RemovedMounts.still_needed`."""
@@ -149,7 +154,13 @@ class Unmounter:
             attempts = Attempts(problems={}, warnings=set())
             if external or deletions:  # a revocation can queue a deletion
                 attempts = await finish_deletions(queues, ctx, removal.deadline, commit)
-            warnings = await commit(partial(settle_and_remove, attempts.problems))
+            warnings: list[str] = []
+            while abandon_deletions and (page := await commit(partial(abandon_excess, queues))):
+                warnings += page
+            warnings += await commit(partial(settle_and_remove, attempts.problems))
+            has_more = bool(warnings) and not abandon_deletions
+            while has_more and asyncio.get_running_loop().time() < removal.deadline + _QUEUEING_S:
+                has_more = await commit(partial(keep_excess, queues))
             return *sorted(attempts.warnings), *warnings, *await after_removal(commit)
 
         return Response(follow_up=finish, warnings=hsm_warnings)

@@ -12,7 +12,6 @@ import msgspec
 
 from holdfast.core.mounts.scope import scope_of_local
 from holdfast.core.mounts.table import find_mount_table
-from holdfast.core.plugin import records
 from holdfast.core.plugin.contract import StorageView
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.transaction import Transaction
@@ -37,12 +36,18 @@ class LeftInPlace(msgspec.Struct, frozen=True, kw_only=True):
 
 def note(txn: Transaction, mount_path: str, objects: Sequence[str], namespace: str = "") -> None:
     """Add the descriptions of objects to the list."""
+    for path, record in encode(mount_path, objects, namespace).items():
+        txn.put(path, record)
+
+
+def encode(mount_path: str, objects: Sequence[str], namespace: str = "") -> dict[str, bytes]:
+    """Return the writes of `note`, by storage path."""
     if not objects:
-        return
+        return {}
     if len(objects) > _OBJECTS_MAX:
         objects = [*objects[:_OBJECTS_MAX], f"{len(objects) - _OBJECTS_MAX} more objects"]
-    record = LeftInPlace(mount=mount_path, namespace=namespace, objects=tuple(objects))
-    records.save(txn, f"{PREFIX}/{hashlib.sha256(msgspec.msgpack.encode(record)).hexdigest()[:32]}", record)
+    record = msgspec.msgpack.encode(LeftInPlace(mount=mount_path, namespace=namespace, objects=tuple(objects)))
+    return {f"{PREFIX}/{hashlib.sha256(record).hexdigest()[:32]}": record}
 
 
 async def note_in_mount(view: StorageView, description: str, mount_path: str = "") -> None:

@@ -27,7 +27,7 @@ from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_search import DifferenceSearch, State
-from holdfast.core.restore.obligations import adopt_obligations
+from holdfast.core.restore.obligations import adopt_obligations, list_unmigrated
 from holdfast.core.restore.records import (
     COPIES,
     LEASES,
@@ -260,8 +260,9 @@ class Comparison:
         if removals is None or not await removals.store.names(replaced):
             return
         if self._snapshot_has_storage(mount):
-            self.writes |= await adopt_obligations(removals, replaced, self._snapshot, mount.prefix)
+            self.writes |= await adopt_obligations(removals, replaced, self._snapshot, mount)
         else:
+            self._add(await list_unmigrated(removals, replaced, mount))
             await self._retain(mount)
 
     def _snapshot_has_storage(self, mount: MountRef) -> bool:

@@ -1,4 +1,4 @@
-"""Adds the obligations of the replaced state to a mount that the snapshot has too."""
+"""Adds the obligations of the replaced state to the snapshot, or lists their objects as left in place."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from contextlib import AbstractContextManager, nullcontext
 from msgspec.structs import replace
 
 from holdfast.core.merge.draft import Draft
-from holdfast.core.plugin import StorageView
+from holdfast.core.plugin import StorageView, left_in_place
 from holdfast.core.plugin.removals import Removals
+from holdfast.core.restore.records import MountRef
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
@@ -25,10 +26,11 @@ class _Snapshot(Draft):
 
 
 async def adopt_obligations(
-    removals: Removals, replaced: StorageView, snapshot: Callable[[], Transaction], prefix: str
+    removals: Removals, replaced: StorageView, snapshot: Callable[[], Transaction], mount: MountRef
 ) -> dict[str, bytes | None]:
     """Return the changes to the snapshot, by storage path and in the format of its feature level."""
-    draft = _Snapshot(snapshot, prefix)
+    draft = _Snapshot(snapshot, mount.prefix)
+    skipped = []
     can_mark = compatibility.reads_obligations(await draft.feature_level())
     async for name, obligation in removals.store.load_all(replaced):
         restored = await removals.store.load(draft.view, name)
@@ -36,4 +38,13 @@ async def adopt_obligations(
             continue
         if can_mark or not await removals.is_in_use(obligation, draft.view):
             await removals.store.save(draft.view, name, replace(obligation, is_adopted=True))
-    return {draft.locate(path): record for path, record in draft.records.items()}
+        else:
+            skipped.append(f"{obligation.description}, once no restored record uses it")
+    changes = {draft.locate(path): record for path, record in draft.records.items()}
+    return {**changes, **left_in_place.encode(mount.path, skipped)}
+
+
+async def list_unmigrated(removals: Removals, replaced: StorageView, mount: MountRef) -> dict[str, bytes]:
+    """Return the records that list the obligations which cannot outlive a mount that the snapshot lacks."""
+    unmigrated = [one.description async for _, one in removals.store.load_all(replaced) if not one.plugin]
+    return left_in_place.encode(mount.path, unmigrated)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -16,8 +17,11 @@ from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
+from holdfast.core.plugin import obligations
+from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.merging import MergeContext
 from holdfast.core.plugin.names import paced, scan
+from holdfast.core.plugin.records import decoded
 from holdfast.core.restore.records import Declarations, MountRef
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import entries as token_entries
@@ -188,6 +192,10 @@ class Catalog:
             deleted = {path for path in paths if self._retained.entries[f"{area}/{path}"].ciphertext is None}
             paths = [path for path in paths if not belongs_to_a_secret(path, owners, deleted=path in deleted)]
         mount_path = self._mount_path(scope, name)
+        for path in paths:
+            if path.startswith(f"{obligations.FOLDER}/") and await _present_mount(txn, scope, uuid) is None:
+                report = partial(self._plan_stranded, scope, uuid, f"{area}/{path}")
+                yield self._change(f"{mount_path}{path.removeprefix('~')}/object", "obligation", report)
         kind = self._mounts[uuid][1].kind if uuid in self._mounts else Kind.SECRET
         hooks = self._plugins.hooks(MountRef(prefix=area, kind=kind, type=self._mount_type(name), path=mount_path))
         rules = list(hooks.merge_rules)
@@ -219,6 +227,16 @@ class Catalog:
         if mount is not None and plan is not None:
             plan = await keep_vault_settings(plan, txn, scope, mount)
         return _require(plan, "mount", present=mount is not None)
+
+    async def _plan_stranded(self, scope: Scope, uuid: str, path: str, txn: Transaction) -> Plan | None:
+        """Name the object of an obligation for which the primary has no credentials, or even a mount type."""
+        obligation = None
+        with suppress(BadRecord):
+            obligation = decoded(obligations.Obligation, self._retained.value(path))
+        if obligation is None or await _present_mount(txn, scope, uuid) is not None:
+            return None
+        remedy = f"unless you can re-apply the mount, delete {obligation.description} yourself"
+        return Plan("delete", blocked=f"its mount and credentials are missing at the primary: {remedy}")
 
     async def _plan_in_namespace(self, scope: Scope, planner: Planner, txn: Transaction) -> Plan | None:
         return _require(await planner(txn), "namespace", present=await txn.get(scope.shared(MOUNTS_NAME)) is not None)

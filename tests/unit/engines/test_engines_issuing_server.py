@@ -40,3 +40,18 @@ async def test_missing_credential_counts_as_revoked_only_at_its_server(engine: A
             await node.ask("update", "sys/leases/revoke", revocation)
         await node.ask("update", f"{kind}/{path}", config)
         await node.ask("update", "sys/leases/revoke", revocation)
+
+
+@pytest.mark.parametrize("is_found", [True, False])
+async def test_revocation_at_a_renamed_server_needs_force_only_for_a_missing_user(is_found: bool) -> None:
+    with stub_http_server(lambda request: (200, b"{}") if is_found else answer(request)) as url:
+        path, config = connect("rabbitmq", url)
+        node = await mounted_node(RabbitmqEngine(), {path: config, "roles/r": {"tags": "monitoring"}})
+        await node.ask("read", "rabbitmq/creds/r")
+        await node.ask("update", f"rabbitmq/{path}", connect("rabbitmq", f"{url}/renamed")[1])
+        if not is_found:
+            with pytest.raises(FailedPrecondition, match="only renamed"):
+                await node.ask("delete", "sys/mounts/rabbitmq")
+            await node.ask("update", "sys/leases/revoke-force/rabbitmq")
+            await node.jobs.expire_leases()
+        await node.ask("delete", "sys/mounts/rabbitmq")

@@ -21,8 +21,9 @@ def check_absence(private: Mapping[str, Any], *addresses: str) -> None:
     """Raise FailedPrecondition if a credential that these servers do not find was created elsewhere."""
     if _KEY in private and set(private[_KEY]).isdisjoint(map(_digest, addresses)):
         raise FailedPrecondition(
-            "the credential was not found, but the mount now uses another server or account than the one that has it:"
-            " configure that again, or delete the credential there and force the revocation",
+            "the credential was not found, and the mount may now use another server or account than the one that has"
+            " it: configure that again. If the credential is deleted there, or the server was only renamed, force the"
+            " revocation",
             details=EXPLAINED,
         )
 

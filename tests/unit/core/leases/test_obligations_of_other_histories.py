@@ -7,13 +7,14 @@ import pytest
 from support.failover import Failover
 from support.node.attention import attention_items
 from support.node.jobs import LeaderJobs
-from support.node.obligations import work_for
+from support.node.obligations import OBLIGATIONS, work_for
 from support.restored_sites import read, repair, restore, run_with_plugins, save
 from support.samples.gcp import BINDINGS, FakeGoogle, credentials, one_key
 from support.simulated_sites import Site
 
 from holdfast.engines.gcp import GcpEngine
 from holdfast.proto.errors import Unreachable
+from holdfast.storage import compatibility
 
 PATH = "gcp/roleset/ci"
 ROLESET = {"project": "shop", "bindings": BINDINGS, "secret_type": "service_account_key"}
@@ -111,3 +112,40 @@ async def test_unsent_obligation_waits_while_the_primary_has_the_roleset() -> No
     google.can_delete = True
     await work_for(sites.paris, 1)
     assert [item["detail"] for item in await attention_items(sites.paris)] == google.created() != []
+
+
+async def test_unsent_obligation_names_its_object_if_the_primary_has_disabled_the_mount() -> None:
+    google = Google()
+    sites = await start_sites(google)
+    await sites.promote()
+    await sites.london.ask("update", PATH, ROLESET)
+    await sites.london.ask("delete", PATH)
+    await sites.paris.ask("delete", "sys/mounts/gcp")
+    await work_for(sites.paris, 1)
+    (email,) = google.created()
+    assert any(email in change["reason"] for change in (await sites.unsent.apply()).skipped)
+
+
+@pytest.mark.parametrize("writes_in_snapshot", [0, 2, 3])
+def test_restore_of_legacy_queues_leaves_nothing_unlisted(
+    writes_in_snapshot: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(compatibility, "reads_obligations", lambda _level: False)
+    google = Google()
+    writes = [("sys/mounts/gcp", {"type": "gcp"}), ("gcp/config", {"credentials": credentials()}), (PATH, ROLESET)]
+
+    async def test(site: Site) -> None:
+        for path, data in writes[:writes_in_snapshot]:
+            await site.write(path, **data)
+        snapshot = await save(site)
+        for path, data in writes[writes_in_snapshot:]:
+            await site.write(path, **data)
+        (replaced,) = google.created()
+        await site.write(f"{PATH}/rotate")
+        await restore(site, snapshot)
+        google.can_delete = True
+        await repair(site)
+        await asyncio.sleep(100)
+        assert replaced not in google.created() or replaced in str(await read(site, OBLIGATIONS))
+
+    run_with_plugins(test, lambda: GcpEngine(google, one_key))
