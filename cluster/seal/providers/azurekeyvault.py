@@ -94,6 +94,11 @@ class AzureKeyVaultProvider:
                 raise ProviderError(
                     Health.UNREACHABLE, f"Azure's login service cannot be reached (TLS: {reason}); check ca_file"
                 ) from None
+            if isinstance(error.__cause__, exceptions.ServiceRequestError | exceptions.ServiceResponseError):
+                reason = describe_failure(error.__cause__)
+                raise ProviderError(
+                    Health.UNREACHABLE, f"Azure's login service cannot be reached ({reason}); check the network"
+                ) from None
             raise ProviderError(
                 Health.REJECTED, "Azure rejected this node's identity; check tenant_id, client_id and the client secret"
             ) from None

@@ -74,7 +74,8 @@ class Pkcs11Token:
         if self._spent and self._digest(pin) == self._spent:
             message = (
                 "the token refused this PIN earlier, so it is not sent again, to avoid locking the token; correct"
-                " the PIN"
+                " the PIN. If the token now has this PIN, stop the node, delete refused-*.json in its data directory,"
+                " and start it"
             )
             raise ProviderError(Health.REJECTED, message, spent=self._spent)
         return pin

@@ -53,6 +53,17 @@ def test_invalid_parameters_are_rejected(given: dict[str, str]) -> None:
         AZUREKEYVAULT.checked(given)
 
 
+def test_unreachable_login_service_is_not_reported_as_a_rejected_identity(monkeypatch: pytest.MonkeyPatch) -> None:
+    def log_in(_key_id, identity, **_options):
+        identity.get_token("https://vault.invalid/.default")
+
+    monkeypatch.setattr("azure.keyvault.keys.crypto.CryptographyClient", log_in)
+    entry = AzureKeyVaultCredentials(
+        tenant_id="adfs", client_id="node", client_secret="s3cr3t", authority="https://127.0.0.1:1"
+    )
+    assert failure_of(AZUREKEYVAULT.open(PLACE, entry, ""), BINDING, secret="s3cr3t").health is Health.UNREACHABLE
+
+
 def test_partial_identity_is_rejected() -> None:
     assert not credentials.problems(AzureKeyVaultCredentials())
     assert [field for field, _ in credentials.problems(AzureKeyVaultCredentials(tenant_id="x"))] == ["client_id"]
