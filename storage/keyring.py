@@ -180,6 +180,11 @@ class Keyring:
         """Return the keyring's stored form for the cluster with this 32-byte root key."""
         return self._wrapping.wrap(self._open().encode(), root_key, random_bytes)
 
+    def wrap_earlier(self, earlier: Keyring, root_key: bytes, random_bytes: Callable[[int], bytes]) -> bytes:
+        """Return the stored form of `earlier` under this keyring's wrapping key."""
+        self._open()
+        return self._wrapping.wrap(earlier._open().encode(), root_key, random_bytes)
+
     def rewrap(
         self, root_key: bytes, new_root_key: bytes, recipients: Iterable[bytes], random_bytes: Callable[[int], bytes]
     ) -> bytes:

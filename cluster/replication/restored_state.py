@@ -1,7 +1,8 @@
 """The replication state after a forced restore of this cluster's own snapshot.
 
 Such a restore takes the replication state from the snapshot, together with the keys that the state belongs to. It must
-not bring back a cluster that was revoked since, a secondary token that was used or revoked, or a wider paths filter.
+not bring back a cluster that was revoked since, a secondary token that was used or revoked, a wider paths filter,
+or another cluster's replaced CA.
 """
 
 from __future__ import annotations
@@ -20,8 +21,8 @@ def revoked_sites(earlier: ReplicationState, current: ReplicationState | None) -
 
 
 def without_revoked(earlier: ReplicationState, current: ReplicationState | None) -> ReplicationState:
-    """Return the snapshot's state without the revoked clusters, and with the current tokens and filters."""
-    known = set() if current is None else {site.cluster_id for site in current.known_sites()}
+    """Return the snapshot's state without the revoked clusters, and with the current tokens, filters and CAs."""
+    known = {} if current is None else {site.cluster_id: site for site in current.known_sites()}
     parts = [part for part in (current, current and current.upstream) if part is not None]
     entries = {entry.site.cluster_id: entry for part in parts for entry in (*part.secondaries, *part.siblings)}
 
@@ -31,10 +32,14 @@ def without_revoked(earlier: ReplicationState, current: ReplicationState | None)
             if entry := next((entries[site.cluster_id] for site in trusted if site.cluster_id in entries), None):
                 yield entry
             elif secondary.site in trusted:  # it has been promoted since
-                yield replace(secondary, downstream=tuple(trusted[1:]), former_downstream=())
+                promoted, *downstream = (known[site.cluster_id] for site in trusted)
+                yield replace(secondary, site=promoted, downstream=tuple(downstream), former_downstream=())
 
     def restrict(part: ReplicationState, invitations: tuple[Invitation, ...]) -> ReplicationState:
-        secondaries, superseded = tuple(remaining(part.secondaries)), part.superseded
+        secondaries = tuple(remaining(part.secondaries))
+        superseded = None
+        if part.superseded is not None and part.superseded.site.cluster_id in known:
+            superseded = replace(part.superseded, site=known[part.superseded.site.cluster_id])
         ids = {secondary.id for secondary in secondaries}
         return replace(
             part,
@@ -42,8 +47,8 @@ def without_revoked(earlier: ReplicationState, current: ReplicationState | None)
             siblings=tuple(remaining(part.siblings)),
             announce_to=tuple(name for name in part.announce_to if name in ids),
             invitations=tuple(invitation for invitation in invitations if invitation.id not in ids),
-            primary=part.primary if part.primary is not None and part.primary.cluster_id in known else None,
-            superseded=superseded if superseded is not None and superseded.site.cluster_id in known else None,
+            primary=None if part.primary is None else known.get(part.primary.cluster_id),
+            superseded=superseded,
             upstream=None if part.upstream is None else restrict(part.upstream, part.upstream.invitations),
         )
 

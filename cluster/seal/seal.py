@@ -313,6 +313,15 @@ class SealManager:
         others = self._retained.wrapped.values() if retained is None else retained
         return self.with_root_key(lambda root_key: Keyring.unwrap(wrapped, root_key, others, known))
 
+    def rewrap_keyring(self, wrapped: bytes) -> bytes:
+        """Return an earlier keyring under the current wrapping key. Raises like `open_keyring`."""
+        current = self.barrier.keyring
+        earlier = self.open_keyring(wrapped, ())
+        try:
+            return self.with_root_key(lambda key: current.wrap_earlier(earlier, key, self._runtime.random_bytes))
+        finally:
+            earlier.close()
+
     def reset_unseal(self) -> SealStatus:
         """Discard the submitted shares."""
         if self._progress is not None:

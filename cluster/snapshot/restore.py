@@ -259,11 +259,23 @@ class Restorer:
             return plan
         problem = await self._key_problem(head)
         if problem and not force:
+            if self._can_retain_keys(head):
+                return _Plan(retained=self._retain((head.keyring, *head.retained)))
             raise FailedPrecondition(
                 f"{problem}; nothing was changed. To restore it anyway, with its own keys, add -force: all"
                 " nodes are then sealed, and must be unsealed with the snapshot's key shares"
             )
         return _Plan(replace_keys=bool(problem))
+
+    def _can_retain_keys(self, head: Head) -> bool:
+        """Return whether a snapshot is this cluster's own, and its data keys can be added to the current ones."""
+        if head.metadata.cluster_id != self._seal.status().cluster_id:
+            return False
+        if not compatibility.applies_restore_overrides(self._raft.state.feature_level):
+            return False
+        with suppress(Corruption), closing(self._seal.open_keyring(head.keyring, ())) as earlier:
+            return self._seal.barrier.keyring.succeeds(earlier)
+        return False
 
     async def _plan_for_replication_set(self, head: Head, *, force: bool) -> _Plan | None:
         """Plan the restore of a snapshot that another cluster with the same keys saved; None for any other snapshot."""
@@ -304,7 +316,18 @@ class Restorer:
         if covered:
             return _Plan(merge=True)
         level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot of {name} with data keys that were dropped")
-        return _Plan(merge=True, retained=(MARKER, *map(retention_put, dict.fromkeys((theirs, *older)))))
+        return _Plan(merge=True, retained=self._retain((theirs, *older)))
+
+    def _retain(self, keyrings: Sequence[bytes]) -> tuple[Put, ...]:
+        """Return the records that retain a snapshot's keyrings.
+
+        They are wrapped again, because a secondary that joined after a root key rotation lacks earlier wrapping keys.
+        """
+        puts = [MARKER]
+        for wrapped in dict.fromkeys(keyrings):
+            with suppress(Corruption):  # as in `Keyring.unwrap`, such a keyring adds no key
+                puts.append(retention_put(self._seal.rewrap_keyring(wrapped)))
+        return tuple(puts)
 
     def _with_revocations(self, restoration: Restoration, head: Head) -> Restoration:
         """Return the restore entry's payload, amended so that restoring the snapshot's keys revives no revoked

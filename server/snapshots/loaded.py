@@ -11,6 +11,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -29,7 +30,7 @@ from holdfast.server.snapshots.indexed_file import IndexedFile
 from holdfast.server.snapshots.targets import Stored
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.feature_level import level_of
-from holdfast.storage.keyring import Keyring
+from holdfast.storage.keyring import Keyring, split_link
 from holdfast.storage.transaction import Transaction
 
 LOADED_MAX = 4
@@ -150,8 +151,12 @@ class LoadedSnapshots:
         self._loads.pop(name)[0].cancel()
 
     def _open_keyring(self, head: Head) -> Keyring:
-        try:
+        with suppress(Corruption):
             return self._seal.open_keyring(head.keyring, head.retained)
+        # In a snapshot of another cluster in the replication set, the links need that cluster's root key.
+        try:
+            shared, *retained = (split_link(wrapped)[1] for wrapped in (head.keyring, *head.retained))
+            return self._seal.open_keyring(shared, retained)
         except Corruption:
             raise FailedPrecondition(
                 "this cluster's root key cannot decrypt the snapshot, which is from another cluster or has other keys:"

@@ -1,0 +1,25 @@
+"""Corrections concerning the cluster's own keys."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="snapshots from before a key rotation",
+        change="A cluster restores its own snapshot without `-force`, and keeps its unseal keys, even if data keys were"
+        " dropped since. A forced restore keeps the current CAs of other clusters. `kv restore` reads the snapshots of"
+        " a secondary, and those of a primary whose root key was rotated",
+        action="Omit `-force` unless you want the snapshot's unseal keys",
+        reason="safety",
+        check="your restore procedure",
+    ),
+    Correction(
+        area="health of the Azure seal",
+        change="A node with a client secret that cannot reach Azure's login service reports `unreachable`, not"
+        " `refused`",
+        action="",
+        reason="safety",
+        check="your monitoring",
+    ),
+)

@@ -1,0 +1,90 @@
+"""Restoring snapshots from before a change of keys or CAs, in clusters that replicate. Virtual time."""
+
+from pathlib import Path
+
+import pytest
+from support.clusters import clusters
+from support.clusters.replicating import until
+from support.keyed_restores import force_restore, restore, save
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.snapshot.restore import read_head
+from holdfast.server.pki import create_ca
+from holdfast.server.snapshots.loaded import LoadedSnapshots
+
+
+@pytest.fixture(autouse=True)
+def drop_terms_early(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("holdfast.cluster.seal.reencryption.REQUESTS_GONE_MS", 0)
+    monkeypatch.setattr("holdfast.cluster.seal.retirement.REQUESTS_GONE_MS", 0)
+
+
+@pytest.mark.parametrize("saved_by", ["London", "Paris"])
+@virtual
+async def test_dropped_data_keys_reach_a_secondary_that_joined_after_a_root_key_rotation(saved_by, tmp_path) -> None:
+    async with clusters("London", "Paris", "Rome", keys=True) as (london, paris, rome):
+        await london.put("shared/x", b"night")
+        await paris.follow(london)
+        file = await save(london if saved_by == "London" else paris)
+        await london.put("shared/x", b"damaged")
+        await london.hears_from_secondaries()
+        await london.rotate_root_key()
+        await london.drop_old_terms()
+        await rome.follow(london, Mode.PERFORMANCE)
+
+        assert not (await restore(london, file, tmp_path, force=saved_by == "Paris")).keys_replaced
+        london.seal.seal("the secondaries copy the records before they are re-encrypted")
+        for secondary in (paris, rome):
+            await secondary.catch_up(london)
+            assert await secondary.get("shared/x") == b"night"
+        await london.restart()
+        await until(lambda: not london.retains_keyrings, "London re-encrypts what needs the snapshot's keys")
+        await london.decrypt_everything()
+        assert await london.get("shared/x") == b"night"
+
+
+@virtual
+async def test_snapshot_with_later_key_terms_stays_readable_through_further_rotations(tmp_path: Path) -> None:
+    async with clusters("London", keys=True) as (london,):
+        earlier = await save(london)
+        await london.put("shared/x", b"later")
+        for _ in range(6):
+            await london.drop_old_terms()
+        later = await save(london)
+        await force_restore(london, earlier, tmp_path)
+        await london.restart()
+
+        assert not (await restore(london, later, tmp_path)).keys_replaced
+        await until(lambda: not london.retains_keyrings, "London re-encrypts what needs the snapshot's keys")
+        await london.drop_old_terms()
+        await london.decrypt_everything()
+        assert await london.get("shared/x") == b"later"
+
+
+@virtual
+async def test_forced_restore_does_not_bring_back_the_replaced_ca_of_the_primary(tmp_path: Path) -> None:
+    async with clusters("London", "Rome", keys=True) as (london, rome):
+        await rome.follow(london, Mode.PERFORMANCE)
+        file = await save(rome)
+        new_ca = create_ca(tmp_path / "ca", "second").cert_file.read_text()
+        london.parts["a"].set_authority(new_ca)
+        await london.drop_old_terms()
+        await rome.catch_up(london)
+        await until(lambda: not rome.retains_keyrings, "Rome retires its earlier keyrings")
+        rome.disconnect(london)
+
+        await force_restore(rome, file, tmp_path)
+        assert [site.authority for site in rome.parts["a"].state_tracker.current.known_sites()] == [new_ca]
+
+
+@virtual
+async def test_clusters_load_each_others_snapshots_after_a_root_key_rotation(tmp_path: Path) -> None:
+    async with clusters("London", "Paris", keys=True) as (london, paris):
+        await london.rotate_root_key()
+        await paris.follow(london)
+        file = tmp_path / "night.hfsnap"
+        for saver, loader in ((london, paris), (paris, london)):
+            file.write_bytes(await save(saver))
+            snapshots = LoadedSnapshots(loader.seal, None, None, loader.runtime("a"))
+            assert snapshots._open_keyring(read_head(file)).covers(saver.seal.barrier.keyring)
