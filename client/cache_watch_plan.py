@@ -71,10 +71,7 @@ class Coverage:
             return None
         mount = next(iter(self._wanted))
         wanted = self._wanted[mount]
-        joined = next(
-            (lane for lane in self._lanes if lane.mount == mount and lane.is_valid and len(lane.paths) < WATCHED_MAX),
-            None,
-        )
+        joined = self._find_lane_with_room(mount)
         paths = set() if joined is None else set(joined.paths)
         while wanted and len(paths) < WATCHED_MAX:
             paths.add(wanted.popitem()[0])
@@ -85,6 +82,12 @@ class Coverage:
             lane.since, lane.from_s = joined.revision, joined.contact_s
         self._lanes.append(lane)
         return lane
+
+    def _find_lane_with_room(self, mount: str) -> Lane | None:
+        """A watch is replaced only once, or each of its replacements would watch its secrets again."""
+        replaced = {lane.replaces for lane in self._lanes}
+        established = (lane for lane in self._lanes if lane.is_valid and lane not in replaced)
+        return next((lane for lane in established if lane.mount == mount and len(lane.paths) < WATCHED_MAX), None)
 
     def received(self, lane: Lane, event: KvEvent, current_s: float, now: float) -> Lane | None:
         """Apply a watch event, and return a watch that is now obsolete, if any.

@@ -342,3 +342,15 @@ def test_node_without_watch_support_is_detected(tmp_path: Path) -> None:
                 threading.Event().wait(0.001)
             assert cache.get("a").data == {"n": 1}
             assert node.cluster.methods() == ["Put", "Get"]
+
+
+def test_burst_of_secrets_beside_a_nearly_full_watch_gets_one_watch_per_hundred() -> None:
+    coverage = Coverage(Entries(AGE_S, 0.0, 1000))
+    keys = [Key("secret", str(number), 0) for number in range(10 * WATCHED_MAX)]
+    for key in keys[: WATCHED_MAX - 1]:
+        coverage.on_cached(key, 0.0)
+    [first] = iter(coverage.begin, None)
+    coverage.received(first, KvEvent(KvEventKind.STANDING, 1), 0.0, 0.0)
+    for key in keys:
+        coverage.on_cached(key, 0.0)
+    assert len(list(iter(coverage.begin, None))) == 10
