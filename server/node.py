@@ -609,7 +609,8 @@ class Node:
     def _replication_role_changed(self, before: ClusterRole, role: ClusterRole) -> None:
         if role.check_serving != before.check_serving:
             self._core.clear_caches()
-        self._watches.disturbed()
+        if role.own_state != before.own_state:
+            self._watches.disturbed()
 
     def _clear_dependent_caches(self) -> None:
         self._clients.collector.clear()

@@ -7,11 +7,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from holdfast.cluster.leader_loop import PAUSE_S
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.tls import certificates
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.raft.node import RaftNode
+from holdfast.cluster.replication.records import ReplicationState
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -261,6 +264,22 @@ class NodeReplication(Replication):
                 check_tokens=None if check_serving is None else self.check_whole,
                 check_retry=None if state_tracker.current is None else self.check_retry,
                 primary=route_writes(self, proposing),
+                own_state=_without_other_clusters(state_tracker.current),
             ),
         )
         self._on_role_change(before, self.role)
+
+
+def _without_other_clusters(state: ReplicationState | None) -> ReplicationState | None:
+    if state is None:
+        return None
+    return replace(
+        state,
+        primary=None,
+        secondaries=(),
+        siblings=(),
+        invitations=(),
+        announce_to=(),
+        awaiting_secondary=False,
+        upstream=_without_other_clusters(state.upstream),
+    )
