@@ -48,7 +48,7 @@ from holdfast.engines.kv.records import (
     version_data_key,
 )
 from holdfast.engines.kv.resource_policy import load_policy
-from holdfast.engines.kv.rotation.rotators import find_rotator
+from holdfast.engines.kv.rotation.rotators import PASSWORD, find_rotator
 from holdfast.engines.kv.rotation.state import Rotation, delete_rotation, load_rotation, save_rotation
 from holdfast.engines.kv.secret import (
     DEFAULT_ATTRIBUTES,
@@ -287,9 +287,22 @@ class _Transfer:
                 delegate, Operation.UPDATE, self._destination, "rotation", destination, _rotation_parameters(rotation)
             )
             if rotation.enabled:
-                await find_rotator(self._destination.view, rotation.rotator)
+                await self._check_rotator(rotation.rotator)
         immediately = {"recovery_window": 0} if mount.versioned else {}
         return await authorize(delegate, Operation.DELETE, mount, "metadata", source, immediately)
+
+    async def _check_rotator(self, name: str) -> None:
+        """Raise unless the destination mount has a rotator that can take over from the source mount's."""
+        new = await find_rotator(self._destination.view, name)
+        try:
+            old = await find_rotator(self._source.view, name)
+        except InvalidArgument:  # it was deleted
+            return
+        if new.type == PASSWORD and old.type != PASSWORD:
+            raise FailedPrecondition(
+                "the destination mount's rotator with this name changes only the stored password, which would then stop"
+                " working: cancel the rotation, move the secret, and configure its rotation with a suitable rotator"
+            )
 
     # Records
 
@@ -307,12 +320,15 @@ class _Transfer:
 
     async def _with_mount_defaults(self, secret: Secret) -> Secret:
         """Return the secret with the restrictions that it inherits from the source mount, but not from the other."""
-        old, new = await read_settings(self._source.view), await read_settings(self._destination.view)
+        old = await read_settings(self._source.view, vault_mode=self._ctx.vault_mode)
+        new = await read_settings(self._destination.view, vault_mode=self._ctx.vault_mode)
+        versions = secret.max_versions
+        lifetime_s = secret.delete_version_after_s
         return secret.with_settings(
-            max_versions=_inherited(secret.max_versions, _max_versions(old), _max_versions(new)),
+            max_versions=_inherited(versions, _max_versions(old, versions), _max_versions(new, versions)),
             cas_required=secret.cas_required or (old.cas_required and not new.cas_required),
             delete_version_after_s=_inherited(
-                secret.delete_version_after_s, old.delete_version_after_s, new.delete_version_after_s
+                lifetime_s, old.lifetime_s_for(lifetime_s), new.lifetime_s_for(lifetime_s)
             ),
         )
 
@@ -377,15 +393,18 @@ class _Transfer:
             )
         if new.recovery_window_s < old.recovery_window_s:
             notes.append("the destination mount has a shorter recovery window than the source mount")
+        if new.delete_version_after_s and not old.delete_version_after_s:
+            notes.append("the destination mount has delete_version_after, so new versions will be deleted on schedule")
         return notes
 
 
-def _max_versions(settings: MountSettings) -> int:
-    return MAX_VERSIONS_LIMIT if settings.azure_vault else settings.max_versions or MAX_VERSIONS_DEFAULT
+def _max_versions(settings: MountSettings, own: int) -> int:
+    return MAX_VERSIONS_LIMIT if settings.azure_vault else settings.versions_for(own) or MAX_VERSIONS_DEFAULT
 
 
-def _inherited(own: int, old_default: int, new_default: int) -> int:
-    return own or (0 if old_default == new_default else old_default)
+def _inherited(own: int, at_source: int, at_destination: int) -> int:
+    """Return a secret's new setting, given the values that are in effect for its own setting in each mount."""
+    return own if at_source == at_destination else at_source
 
 
 def _version_parameters(secret: Secret, number: int) -> dict[str, Any]:

@@ -38,6 +38,11 @@ def arrived_since(secret: Secret, at: datetime) -> bool:
     return isinstance(secret.arrived, datetime) and secret.arrived > at
 
 
+def may_have_arrived(secret: Secret, at: datetime) -> bool:
+    """Like `arrived_since`, but also true for an unversioned secret, which does not record its arrival."""
+    return not secret.id or arrived_since(secret, at)
+
+
 def _newest_written(secret: Secret, at: datetime) -> int | None:
     pending = secret.stages.get(PENDING, NO_VALUE)
     written = [number for number, version in secret.versions.items() if version.created <= at]

@@ -22,7 +22,7 @@ from holdfast.engines.kv.contents import Content
 from holdfast.engines.kv.records import read_content, read_settings
 from holdfast.engines.kv.resource_policy import check_policy, load_policy
 from holdfast.engines.kv.restore.erasures import find_logs, is_erased_since, may_be_erased, record_successor
-from holdfast.engines.kv.restore.history import NO_VALUE, arrived_since, inexact_parts, version_at
+from holdfast.engines.kv.restore.history import NO_VALUE, arrived_since, inexact_parts, may_have_arrived, version_at
 from holdfast.engines.kv.restore.snapshots import reading_snapshot
 from holdfast.engines.kv.restore.sources import Source, Sources
 from holdfast.engines.kv.rotation.state import load_rotation
@@ -120,7 +120,11 @@ class SecretRestore:
         """Return the secret's value at the requested time, or None if it had none."""
         number = None if today is None else version_at(today, self._at)
         arrived = today is not None and arrived_since(today, self._at)
-        if arrived and await is_erased_since(self._mount.view, self._name, self._at):
+        if (
+            today is not None
+            and may_have_arrived(today, self._at)
+            and await is_erased_since(self._mount.view, self._name, self._at)
+        ):
             number = None  # today's history is that of another path, and this path may have held another secret
         if number == NO_VALUE:
             return None
@@ -157,7 +161,11 @@ class SecretRestore:
         with reading_snapshot():
             secret = await source.mount.secret(self._name)
             arrived = secret is not None and arrived_since(secret, self._at)
-            if arrived and await is_erased_since(source.mount.view, self._name, self._at):
+            if (
+                secret is not None
+                and may_have_arrived(secret, self._at)
+                and await is_erased_since(source.mount.view, self._name, self._at)
+            ):
                 return None
         taken = source.snapshot.created
         if secret is None or secret.gone(taken):

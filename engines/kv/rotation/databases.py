@@ -78,8 +78,12 @@ END $holdfast$""",
         "{{username}}:{{password}}@tcp({{host}}:{{port}})/{{dbname}}",
         "SET PASSWORD = PASSWORD('{{new}}')",
         (
-            "CREATE USER IF NOT EXISTS '{{name}}'@'%' IDENTIFIED BY '{{new}}'",
+            # An existing original never gets its clone's privileges, because that would undo a REVOKE.
             """BEGIN NOT ATOMIC
+  DECLARE copies BOOLEAN DEFAULT '{{name}}' = '{{first}}_clone' OR NOT EXISTS (
+    SELECT 1 FROM information_schema.user_privileges WHERE grantee = '''{{name}}''@''%'''
+  );
+  CREATE USER IF NOT EXISTS '{{name}}'@'%' IDENTIFIED BY '{{new}}';
   FOR found IN (
     SELECT CONCAT('GRANT ', privilege_type, ' ON *.* TO ') AS told FROM information_schema.user_privileges
       WHERE grantee = '''{{first}}''@''%''' AND privilege_type <> 'USAGE'
@@ -88,7 +92,9 @@ END $holdfast$""",
     UNION SELECT CONCAT('GRANT ', privilege_type, ' ON `', table_schema, '`.`', table_name, '` TO ')
       FROM information_schema.table_privileges WHERE grantee = '''{{first}}''@''%'''
   ) DO
-    EXECUTE IMMEDIATE CONCAT(found.told, '''{{name}}''@''%''');
+    IF copies THEN
+      EXECUTE IMMEDIATE CONCAT(found.told, '''{{name}}''@''%''');
+    END IF;
   END FOR;
 END""",
             "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{new}}'",
@@ -111,6 +117,15 @@ def next_username(value: Mapping[str, Any], *, alternating: bool) -> dict[str, s
     if not alternating:
         return {}
     return {"username": name.removesuffix(CLONE) if name.endswith(CLONE) else name + CLONE}
+
+
+def is_same_account(rotator: Rotator, first: Mapping[str, Any], second: Mapping[str, Any]) -> bool:
+    """Return whether two values name the same valid user and server."""
+    kind = _DIALECTS[rotator.type]
+    try:
+        return _user(first) == _user(second) and _server(rotator, kind, first) == _server(rotator, kind, second)
+    except FailedPrecondition:
+        return False
 
 
 async def set_password(

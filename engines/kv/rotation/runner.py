@@ -32,7 +32,14 @@ from holdfast.engines.kv.attribution import ROTATION, with_actors
 from holdfast.engines.kv.contents import VALUE, Content, Form
 from holdfast.engines.kv.records import decode_secret, prune, put_metadata, read_settings, version_data_key
 from holdfast.engines.kv.resource_policy import check_policy_for_everyone
-from holdfast.engines.kv.rotation.databases import QUOTING, Databases, log_in, next_username, set_password
+from holdfast.engines.kv.rotation.databases import (
+    QUOTING,
+    Databases,
+    is_same_account,
+    log_in,
+    next_username,
+    set_password,
+)
 from holdfast.engines.kv.rotation.random_password import RULES, generate_password
 from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find_rotator
 from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
@@ -234,15 +241,34 @@ class _RotationStep:
         secret = await self._secret()
         if secret.number_of(self._rotation.version_id) is None:
             await check_policy_for_everyone(self._view, secret, effects.WRITE)
-            value = encode(self._new_value(rotator, await self._value(secret, CURRENT)), field="data")
-            value = await transit_encrypt(self._subrequest, secret.key, value)
-            now, mount = self._context.now, await read_settings(self._view)
-            changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=self._rotation.version_id)
-            await self._store(secret, with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
-            self._view.put(version_data_key(secret, changed.newest), value)
-            await prune(self._view, self._rotation.path, secret, dropped, mount, now)
-            self._context.audit(effects.WRITE, {"path": self._rotation.path})
+            value = self._new_value(rotator, await self._value(secret, CURRENT))
+            await self._write_pending(secret, value, self._rotation.version_id)
         return self._at(1)
+
+    async def _replace_pending(self, rotator: Rotator, secret: Secret, number: int) -> Rotation:
+        """Derive another pending version from a value that was written after the pending version `number`.
+
+        The database may already have the pending password, so that is kept, but never for another account or key.
+        """
+        await check_policy_for_everyone(self._view, secret, effects.WRITE)
+        value = self._new_value(rotator, await self._value(secret, CURRENT))
+        if rotator.type in DATABASES and secret.versions[number].key in ("", secret.key):
+            pending = await self._content(secret, number)
+            if "password" in pending and is_same_account(rotator, pending, value):
+                value["password"] = pending["password"]
+        version_id = self._context.random_bytes(16).hex()
+        await self._write_pending(secret, value, version_id)
+        return msgspec.structs.replace(self._at(1), version_id=version_id)
+
+    async def _write_pending(self, secret: Secret, value: dict[str, Any], version_id: str) -> None:
+        record = await transit_encrypt(self._subrequest, secret.key, encode(value, field="data"))
+        now = self._context.now
+        mount = await read_settings(self._view)
+        changed, dropped = secret.with_new_version(now, mount, labels=(PENDING,), name=version_id)
+        await self._store(secret, with_actors(changed, ROTATION, {changed.newest: ROTATION}, {}))
+        self._view.put(version_data_key(secret, changed.newest), record)
+        await prune(self._view, self._rotation.path, secret, dropped, mount, now)
+        self._context.audit(effects.WRITE, {"path": self._rotation.path})
 
     def _new_value(self, rotator: Rotator, value: dict[str, Any]) -> dict[str, Any]:
         rules = {name: form.default for name, form in RULES.items()}
@@ -262,7 +288,13 @@ class _RotationStep:
         number = secret.number_of(self._rotation.version_id)
         if number is None:
             raise FailedPrecondition("the pending version no longer exists: cancel this rotation and start another")
+        if not secret.readable(number, self._context.now):
+            raise FailedPrecondition(
+                "the pending version is deleted or destroyed: undelete it, or cancel this rotation and start another"
+            )
         await check_policy_for_everyone(self._view, secret, effects.MOVE_STAGE)
+        if secret.current > number:
+            return await self._replace_pending(rotator, secret, number)
         if rotator.type in DATABASES:
             if self._now < self._rotation.rotated + LATE_S:  # a stalled node may still set the old password
                 return msgspec.structs.replace(self._rotation, due=self._rotation.rotated + LATE_S)

@@ -395,3 +395,25 @@ async def test_login_as_a_static_user_recognizes_a_wrong_password(server: MysqlS
     await Connections().log_in_as(config, "limited", "its own", Deadline(15))
     with pytest.raises(LoginRejected):
         await Connections().log_in_as(config, "limited", "another", Deadline(15))
+
+
+async def test_rotation_does_not_grant_a_revoked_privilege_again(mariadb: MysqlServer) -> None:
+    rig = await rotation_node(Connections(), type="mariadb", hosts=["127.0.0.1"], admin="admin")
+    mariadb.sql("CREATE USER 'reduced_clone'@'%' IDENTIFIED BY 'old'")
+    mariadb.sql("GRANT SELECT ON shop.* TO 'reduced_clone'@'%'")
+    where = {"host": "127.0.0.1", "port": mariadb.port}
+    await rig.ask("update", "secret/data/admin", {"data": {"username": ADMIN, "password": PASSWORD, **where}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "reduced_clone", "password": "old", **where}})
+
+    async def rotate() -> dict[str, str]:
+        await rig.ask("update", "secret/rotation/app")
+        await rig.jobs.run_periodic(after_s=LATE_S + 10)
+        value = await read_app_secret(rig)
+        return {"user": value["username"], "password": value["password"]}
+
+    assert mariadb.sql("SELECT name FROM shop.things", **await rotate())
+    await rotate()
+    mariadb.sql("REVOKE SELECT ON shop.* FROM 'reduced'@'%'")
+    login = await rotate()
+    with pytest.raises(pymysql.OperationalError, match="SELECT command denied"):
+        mariadb.sql("SELECT name FROM shop.things", **login)

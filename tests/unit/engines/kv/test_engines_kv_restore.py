@@ -493,3 +493,16 @@ async def test_a_pruned_version_that_expired_on_schedule_is_restorable_with_unde
     token = await rig.create_token(SUDO, rule("secret/undelete/*", '"deny"'))
     assert await outcomes(rig, "secret/a", at, token, prune=True) == {"a": "PERMISSION_DENIED"}
     assert await outcomes(rig, "secret/a", at, await rig.create_token(SUDO), prune=True) == {"a": "write"}
+
+
+async def test_unversioned_secret_that_an_older_one_replaced_is_not_reported_as_unchanged() -> None:
+    rig = await KvNode().bootstrap()
+    for name in ("staging", "production"):
+        await rig.write(f"plain/{name}", {"v": name})
+    at = rig.now()
+    rig.snapshot()
+    await rig.ask("delete", "plain/production")
+    await rig.write("sys/kv/copy", {"source": "plain/staging", "destination": "plain/production"})
+    assert await outcomes(rig, "plain/", at) == {"staging": "unchanged", "production": "DESTROYED"}
+    await restore(rig, "plain/", at, recover_destroyed=True, prune=True)
+    assert await rig.ask("read", "plain/production") == {"v": "production"}

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from support.core_node import CoreNode
 from support.node.engines import read_app_secret, rotation_node
 
 from holdfast.core.plugin.side_effects import Deadline
@@ -246,3 +247,53 @@ async def test_invalid_schedule_is_rejected(schedule: str) -> None:
     await rig.ask("update", "secret/data/app", {"text": "a"})
     with pytest.raises(InvalidArgument):
         await rig.ask("update", "secret/rotation/app", {"schedule": schedule})
+
+
+async def start_during_outage(databases: FakeDatabases, admin: str = "") -> CoreNode:
+    """Return a node whose rotation of `secret/app` has a pending version, and will be retried."""
+    rig = await rotation_node(databases, type="postgresql", hosts=["db*"], admin=admin)
+    await rig.ask("update", "secret/data/admin", {"data": {"username": "root", "password": "master", "host": "db"}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "app", "password": "old", "host": "db", "k": 1}})
+    databases.away = True
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=10)
+    databases.away = False
+    return rig
+
+
+@pytest.mark.parametrize("admin", ["", "admin"])
+@pytest.mark.parametrize("was_set", [False, True])
+async def test_rotation_keeps_a_write_that_follows_its_pending_version(admin: str, was_set: bool) -> None:
+    databases = FakeDatabases(app="old", root="master")
+    rig = await start_during_outage(databases, admin)
+    pending = await read_app_secret(rig, stage="AWSPENDING")
+    if was_set:
+        databases.users[pending["username"]] = pending["password"]
+    await rig.ask("patch", "secret/data/app", {"data": {"k": 2}})
+    await rig.jobs.run_periodic(after_s=30)
+    value = await read_app_secret(rig)
+    assert value["k"] == 2
+    assert value["password"] == databases.users[value["username"]] != "old"
+    assert "AWSPENDING" not in (await rig.ask("read", "secret/metadata/app", {"details": True}))["stages"]
+
+
+@pytest.mark.parametrize("change", [{"username": "other"}, {"host": "db-2"}, {"port": 5433}])
+async def test_rotation_follows_a_change_of_account_with_another_password(change: dict[str, Any]) -> None:
+    databases = FakeDatabases(app="old", other="old")
+    rig = await start_during_outage(databases)
+    pending = await read_app_secret(rig, stage="AWSPENDING")
+    await rig.ask("patch", "secret/data/app", {"data": change})
+    await rig.jobs.run_periodic(after_s=30)
+    value = await read_app_secret(rig)
+    assert value | change == value
+    assert value["password"] == databases.users[value["username"]]
+    assert value["password"] not in ("old", pending["password"])
+
+
+async def test_deleted_pending_version_does_not_become_current() -> None:
+    databases = FakeDatabases(app="old")
+    rig = await start_during_outage(databases)
+    await rig.ask("update", "secret/delete/app", {"versions": [2]})
+    await rig.jobs.run_periodic(after_s=30)
+    assert "pending version is deleted" in (await rig.ask("read", "secret/rotation/app"))["problem"]
+    assert (await read_app_secret(rig))["password"] == databases.users["app"] == "old"

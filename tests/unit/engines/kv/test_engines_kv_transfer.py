@@ -413,3 +413,28 @@ async def test_why_denied_agrees_with_admission_about_paths_that_need_no_grant(r
         await rig.write("sys/kv/copy", data, token=token)
     open_path = {"path": "sys/internal/ui/mounts/secret", "policies": ["policy-1"]}
     assert "policies do not apply" in (await rig.write("sys/why-denied", open_path))["detail"]
+
+
+async def test_move_rejects_a_rotator_that_would_not_change_the_database() -> None:
+    rig = await KvNode().bootstrap()
+    await rig.put("secret/a", "1")
+    await rig.write("secret/rotators/default", {"type": "postgresql", "hosts": ["db"]})
+    await rig.write("other/rotators/default", {"type": "password"})
+    await rig.write("secret/rotation/a", {"after_days": 1, "immediately": False})
+    with pytest.raises(FailedPrecondition, match="only the stored password"):
+        await move(rig, "secret/a", "other/a")
+    await rig.ask("delete", "secret/rotation/a")
+    await move(rig, "secret/a", "other/a")
+
+
+@pytest.mark.parametrize("config", [{"max_versions": 20}, {"azure_vault": True, "recovery_window": "168h"}])
+async def test_move_keeps_mount_settings_that_override_those_of_the_secret(config: dict[str, Any]) -> None:
+    rig = await KvNode().bootstrap()
+    await rig.write("sys/config/vault-mode", {"enabled": True})
+    await rig.write("secret/config", {**config, "delete_version_after": "1h"})
+    await rig.write("secret/metadata/a", {"max_versions": 2, "delete_version_after": "9h"})
+    await rig.put("secret/a", "1", "2", "3")
+    await move(rig, "secret/a", "other/a")
+    await rig.put("other/a", "4")
+    assert await rig.value("other/a", 1) == "1"
+    assert (await rig.ask("read", "other/metadata/a"))["delete_version_after"] == "1h0m0s"

@@ -1,0 +1,31 @@
+"""Corrections of the rotation, transfer and restore of KV secrets."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="writes during a rotation",
+        change="A built-in rotator continues from a value that is written while its version is pending, under a new"
+        " version id. It used to undo that write. A deleted pending version no longer becomes current",
+        action="",
+        reason="safety",
+        check="when your clients write",
+    ),
+    Correction(
+        area="alternating MariaDB users",
+        change="A rotation no longer copies the privileges of `NAME_clone` to an existing `NAME`, which undid a"
+        " `REVOKE`",
+        action="Review the privileges of both users. Grant to `NAME`, and revoke from both",
+        reason="security",
+        check="the privileges in your databases",
+    ),
+    Correction(
+        area="KV transfers",
+        change="A copy or move keeps the source mount's settings where they override the secret's own. A move is"
+        " rejected if a `password` rotator would replace one of another type. A restore no longer reports a KV version"
+        " 1 secret as unchanged after a copy or move has replaced it",
+        action="",
+        reason="safety",
+        check="the requests that you send",
+    ),
+)
