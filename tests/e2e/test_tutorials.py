@@ -7,18 +7,27 @@ Exported variables carry over between blocks.
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 import pytest
+from support.administrator import POLICY
 from support.page_shell import PageShell
 from support.pods import private_network
 from support.running import eventually_passes
 from support.tutorial_steps import check_output, steps
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "ip")]
+
+LOG_IN = f"""
+echo '{POLICY}' | holdfast policy write administrator -
+holdfast auth enable userpass
+holdfast write auth/userpass/users/ada password=correct-horse token_policies=administrator token_ttl=1h
+HOLDFAST_TOKEN=$(holdfast write -field=token auth/userpass/login/ada password=correct-horse)
+"""
+READ_SECRET = 'curl -s -o /dev/null -w "%{http_code}" "$HOLDFAST_ADDR/v1/secret/data/shop/db" -H "X-Vault-Token: "'
 
 
 class Tutorial:
@@ -37,8 +46,8 @@ class Tutorial:
         self.stack.callback(process.terminate)
         return process
 
-    def follow(self, page: str) -> None:
-        for mode, code, expected in steps(page, {}):
+    def follow(self, blocks: Iterable[tuple[str, str, str]]) -> None:
+        for mode, code, expected in blocks:
             if not mode:
                 self.check(code, expected)
             elif mode == "repeat":
@@ -59,4 +68,12 @@ def tutorial(tmp_path: Path) -> Iterator[Tutorial]:
 
 @pytest.mark.requires("curl")
 def test_first_application_tutorial(tutorial: Tutorial) -> None:
-    tutorial.follow("first-application")
+    """The reader is an administrator, and the application outlives their login."""
+    start, connect, *rest = steps("first-application", {})
+    tutorial.follow([start, connect])
+    tutorial.check(LOG_IN, "…")
+    tutorial.follow(rest)
+    tutorial.check("holdfast write auth/token/renew-self increment=1s", "…")
+    eventually_passes(partial(tutorial.check, READ_SECRET + "$HOLDFAST_TOKEN", "403"), "the login expires")
+    tutorial.check(READ_SECRET + "$APP_TOKEN", "200")
+    tutorial.check("env -u HOLDFAST_TOKEN python3 app.py", "Connecting as shop with version 2 of the password\n…")
