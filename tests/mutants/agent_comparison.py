@@ -11,7 +11,8 @@ from mutants.agent import MUTANTS, SHARED_OUTAGE
 from mutants.run import Copy
 from mutants.vault_comparison import SEEDS_MAX, is_found
 
-_COMPARISON = ("--no-skips", "tests/integration/client/agent/test_agent_over_time_against_vault.py")
+_FILE = "tests/integration/client/agent/test_agent_over_time_against_vault.py"
+_COMPARISON = ("--no-skips", f"{_FILE}::test_unreachable_database_stops_no_other_credential")
 
 
 def main() -> int:
@@ -22,8 +23,8 @@ def main() -> int:
     os.environ["HOLDFAST_AGENT_SEEDS"] = f"{first}:{first + SEEDS_MAX - 1}"
     with tempfile.TemporaryDirectory(prefix="holdfast-mutants-") as folder:
         copy = Copy(Path(folder), seeds=0)
-        results = [is_found(copy, mutant, mutant.tests) for mutant in MUTANTS]
-        results.append(is_found(copy, SHARED_OUTAGE, _COMPARISON, options=("-m", "exhaustive")))
+        results = [is_found(copy, SHARED_OUTAGE, _COMPARISON, options=("-m", "exhaustive"))]
+        results += [is_found(copy, mutant, mutant.tests) for mutant in MUTANTS]
     return 0 if all(results) else 1
 
 

@@ -96,7 +96,8 @@ class Copy:
         shutil.copytree(ROOT, self.root, symlinks=True, ignore=ignored)
         # Compile once and invalidate by hash, because a mutant may be applied and reverted within one second.
         mode = py_compile.PycInvalidationMode.CHECKED_HASH
-        compileall.compile_dir(self.root, quiet=2, invalidation_mode=mode)
+        test_files = re.compile(r"/test_\w+\.py$")  # pytest compiles these itself
+        compileall.compile_dir(self.root, quiet=2, rx=test_files, invalidation_mode=mode)
         paths = [str(self.root / "src"), str(self.root / "tests")]
         self._environment = os.environ | {
             "PYTHONPATH": os.pathsep.join(paths),

@@ -7,6 +7,7 @@ import random
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -20,8 +21,6 @@ from support.running import Running, eventually
 from support.servers.postgres import Postgres
 from support.servers.vault_server import vault_command
 
-from holdfast.client import Client
-
 FAULTS = ("unreachable", "hanging", "denied", "deleted", "slow")
 BROKEN = "broken"
 
@@ -33,6 +32,9 @@ CHANGES_S = {"kv2": 15, "kv1": 28}
 
 ARRIVAL_S = 20
 """How long a change may take to reach its file."""
+
+_STARTS = threading.Semaphore(3)
+"""Limits the agents that start together, so that they do not starve the node and the running ones."""
 
 _ROLES = {"renewed": ("30s", "1h"), "replaced": ("30s", "50s"), BROKEN: ("10s", "10s")}
 _CREATE = """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"""
@@ -48,6 +50,7 @@ class Case:
     breaks_kv: bool
     is_early: bool
     token_ttl: str
+    has_namespace: bool
     templates: list[list[str]]
 
     def is_judged(self, inputs: list[str]) -> bool:
@@ -70,6 +73,7 @@ def generate(seed: int, *, vault_mode: bool) -> Case:
         breaks_kv=breaks_kv,
         is_early=is_early,
         token_ttl=rng.choice(["30s", "1h"]),
+        has_namespace=rng.random() < 0.5,
         templates=templates,
     )
 
@@ -77,17 +81,16 @@ def generate(seed: int, *, vault_mode: bool) -> Case:
 class Trial:
     """One case with its own mounts and token. program: "vault" or "holdfast" for an agent, or "run"."""
 
-    def __init__(
-        self, case: Case, program: str, running: Running, admin: Client, database: Postgres, folder: Path
-    ) -> None:
+    def __init__(self, case: Case, program: str, running: Running, database: Postgres, folder: Path) -> None:
         self.case = case
         self.program = program
         self.problems: dict[str, str] = {}
         self.reloads: dict[int, int] = {}
         self._running = running
-        self._admin = admin
         self._database = database
         self._name = f"{program}-{case.seed}"
+        self._namespace = f"team-{self._name}" if case.has_namespace else ""
+        self._admin = running.client(namespace=self._namespace, timeout_s=120)
         self._home = folder / self._name
         self._policy = f'path "{self._name}/*" {{ capabilities = ["read", "update"] }}\n'
         self._judged = {index: inputs for index, inputs in enumerate(case.templates) if case.is_judged(inputs)}
@@ -98,7 +101,7 @@ class Trial:
 
     def run(self) -> None:
         is_early = self.case.is_early and self.program != "run"  # it does not start without all its secrets
-        with socket.socket() as silent:
+        with self._admin, socket.socket() as silent:
             silent.bind(("127.0.0.1", 0))
             if is_early:
                 self._break(silent)
@@ -125,6 +128,9 @@ class Trial:
 
     def _prepare(self) -> None:
         self._home.mkdir()
+        if self._namespace:
+            with self._running.client(timeout_s=120) as root:
+                root.logical.write(f"sys/namespaces/{self._namespace}", {})
         for engine in ("database", "pki"):
             self._admin.logical.write(f"sys/mounts/{self._name}/{engine}", {"type": engine})
         for mount, version in (("kv", "1"), ("kv-v2", "2")):
@@ -166,8 +172,22 @@ class Trial:
 
     @contextlib.contextmanager
     def _started(self) -> Iterator[None]:
-        settings = {"policies": [self._name], "period": self.case.token_ttl}
-        token = self._admin.logical.write("auth/token/create", settings).auth["client_token"]
+        with contextlib.ExitStack() as stack:
+            with _STARTS:
+                settings = {"policies": [self._name], "period": self.case.token_ttl}
+                token = self._admin.logical.write("auth/token/create", settings).auth["client_token"]
+                stack.enter_context(self._process(token))
+
+                def has_started() -> bool:
+                    """On a busy machine, the start can take longer than the token lasts."""
+                    self._admin.logical.write("auth/token/renew", {"token": token})
+                    return bool((self._home / "log").stat().st_size) or (self._home / "0").exists()
+
+                eventually(has_started, f"{self._name} starts", 180, every_s=1)
+            yield
+
+    @contextlib.contextmanager
+    def _process(self, token: str) -> Iterator[None]:
         (self._home / "token").write_text(token)
         environment = {
             "HOME": str(self._home),
@@ -176,6 +196,7 @@ class Trial:
             "PYTHONPATH": os.environ.get("PYTHONPATH", ""),  # selects the copy that has a mutant
             "VAULT_ADDR": f"https://{self._running.cluster.addresses[0]}",
             "VAULT_CACERT": str(self._running.cluster.ca_file.resolve()),
+            "VAULT_NAMESPACE": self._namespace,
             "HOLDFAST_TOKEN": token,
         }
         with (
@@ -212,7 +233,7 @@ class Trial:
 
     def _observe(self) -> None:
         began_s = time.monotonic()
-        while (age_s := time.monotonic() - began_s) < DURATION_S:
+        while (age_s := time.monotonic() - began_s) < DURATION_S and not self.problems:
             for name, at_s in CHANGES_S.items():
                 if age_s >= at_s and name not in self._changed_s:
                     self._put(name, "new")

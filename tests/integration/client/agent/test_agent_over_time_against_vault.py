@@ -22,10 +22,10 @@ def test_other_credentials_keep_working_without_more_reloads(seed: int, tmp_path
     """A seed has one configuration for each fault. They run concurrently, because they mostly wait."""
     in_vault_mode = seed % 2 == 1
     cases = [generate(seed * len(FAULTS) + offset, vault_mode=in_vault_mode) for offset in range(len(FAULTS))]
-    with postgres() as database, running_cluster(1) as running, running.client(timeout_s=120) as admin:
+    with postgres() as database, running_cluster(1) as running:
         running.set_vault_mode(enabled=in_vault_mode)
         groups = [
-            [Trial(case, program, running, admin, database, tmp_path) for program in ("vault", "holdfast", "run")]
+            [Trial(case, program, running, database, tmp_path) for program in ("vault", "holdfast", "run")]
             for case in cases
         ]
         trials = list(itertools.chain(*groups))
@@ -39,3 +39,17 @@ def test_other_credentials_keep_working_without_more_reloads(seed: int, tmp_path
         assert (holdfast.problems, run.problems) == ({}, {}), holdfast.case
         assert not vault.problems, f"the control failed: {vault.case}"
         assert all(0 < count <= vault.reloads[index] for index, count in holdfast.reloads.items()), holdfast.case
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("seed", SEEDS)
+def test_unreachable_database_stops_no_other_credential(seed: int, tmp_path: Path) -> None:
+    """For `make mutants-agent`. It runs few processes and counts no reloads, so a busy machine gives a verdict too."""
+    numbers = range(seed * 3, seed * 3 + 3)
+    cases = [generate(number * len(FAULTS) + FAULTS.index("unreachable"), vault_mode=False) for number in numbers]
+    with postgres() as database, running_cluster(1) as running:
+        trials = [Trial(case, "holdfast", running, database, tmp_path) for case in cases]
+        with ThreadPoolExecutor(len(trials)) as threads:
+            list(threads.map(Trial.run, trials))
+    for trial in trials:
+        assert not trial.problems, trial.case
