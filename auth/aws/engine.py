@@ -211,6 +211,7 @@ class AwsMethod:
             if IMPORTED not in metadata:  # Vault does not record the AMI
                 _check_bound(role, metadata, ("bound_ami_id",))
             tag = metadata.get(_TAG, "")
+            role = await role_tags.apply_login_tag(view, role, tag)
             if "instance_id" in metadata:
                 where = metadata["instance_id"], metadata["region"], metadata["account_id"]
                 effect = f"renewals skip checks of instances in {metadata['region']}"

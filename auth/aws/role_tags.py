@@ -96,7 +96,11 @@ def read(value: str, key: str) -> Tag:
     said, _, _ = value.rpartition(":")
     if not hmac.compare_digest(_signed(said, key).encode(), value.encode(errors="surrogatepass")):
         raise LoginRejected("the instance's role tag is missing or was not created for this role")
-    fields = dict(part.split("=", 1) for part in said.split(":")[2:])
+    return _parse(value)
+
+
+def _parse(value: str) -> Tag:
+    fields = dict(part.split("=", 1) for part in value.split(":")[2:-1])
     return Tag(
         role=fields["r"],
         instance_id=fields.get("i", ""),
@@ -120,14 +124,29 @@ async def apply_role_tag(view: StorageView, role: Role, instance_id: str, value:
         raise LoginRejected("the role tag has policies that the role does not have")
     if tag.allow_instance_migration and not role.allow_instance_migration:
         raise LoginRejected("the role tag allows instance migration, but the role does not")
-    limits = [ttl for ttl in (tag.max_ttl, role.params.token_max_ttl) if ttl]
-    params = msgspec.structs.replace(role.params, token_policies=policies, token_max_ttl=min(limits, default=0))
+    params = msgspec.structs.replace(role.params, token_policies=policies, token_max_ttl=_max_ttl(role, tag))
     return msgspec.structs.replace(
         role,
         params=params,
         allow_instance_migration=tag.allow_instance_migration,
         disallow_reauthentication=role.disallow_reauthentication or tag.disallow_reauthentication,
     )
+
+
+async def apply_login_tag(view: StorageView, role: Role, value: str) -> Role:
+    """Limit a renewal by the tag that its login verified, if any. Raises LoginRejected if that tag is now denied.
+
+    The token has that tag's policies, so it must not outlive the tag because the instance has got another.
+    """
+    if not value:
+        return role
+    await _check_taken(view, value)
+    params = msgspec.structs.replace(role.params, token_max_ttl=_max_ttl(role, _parse(value)))
+    return msgspec.structs.replace(role, params=params)
+
+
+def _max_ttl(role: Role, tag: Tag) -> int:
+    return min((ttl for ttl in (tag.max_ttl, role.params.token_max_ttl) if ttl), default=0)
 
 
 def _signed(said: str, key: str) -> str:

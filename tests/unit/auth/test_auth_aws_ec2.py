@@ -239,3 +239,22 @@ async def test_only_vault_mode_trusts_the_built_in_certificates(
     subjects = [x509.load_pem_x509_certificate(pem.encode()).subject.rfc4514_string() for pem in trusted]
     assert len(subjects) == (41 if vault_mode else 0)
     assert all("O=Amazon" in subject and "Root CA" not in subject for subject in subjects)
+
+
+async def attach_tag(node: CoreNode, aws: SimpleNamespace, **parameters: Any) -> str:
+    value = (await node.ask("update", "auth/aws/role/web/tag", parameters))["tag_value"]
+    aws.instance = msgspec.structs.replace(aws.instance, tags={"access": value})
+    return str(value)
+
+
+@pytest.mark.parametrize("role_tag", ["access", ""])
+async def test_the_tag_of_the_login_still_restricts_renewals(aws: SimpleNamespace, role_tag: str) -> None:
+    node = await node_with({**EC2, "role_tag": "access"})
+    first = await attach_tag(node, aws, max_ttl=100)
+    token = await login(node)
+    await attach_tag(node, aws)
+    await change(node, role_tag=role_tag)
+    assert (await node.auth("auth/token/renew-self", {"increment": 9999}, token=token))["lease_duration"] <= 100
+    await node.ask("update", f"auth/aws/roletag-denylist/{first}")
+    with pytest.raises(FailedPrecondition):
+        await renew(node, token)
