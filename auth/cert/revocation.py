@@ -196,8 +196,23 @@ def check_successor(
 def is_superseded(
     fetched: x509.CertificateRevocationList, known: x509.CertificateRevocationList, now: datetime
 ) -> bool:
-    """Return whether a fetched CRL is older than a known one. A date in the future came from a wrong clock."""
-    return fetched.last_update_utc < known.last_update_utc <= now + SKEW
+    """Return whether a fetched CRL is older than a known one.
+
+    If the known one is dated in the future, either its CA's clock or ours is wrong. CRL numbers then decide, but only
+    to keep a revocation, because some CAs derive them from the clock too.
+    """
+    if fetched.last_update_utc >= known.last_update_utc:
+        return False
+    if known.last_update_utc <= now + SKEW:
+        return True
+    if _number_of(fetched) >= _number_of(known):
+        return False
+    return not {entry.serial_number for entry in known} <= {entry.serial_number for entry in fetched}
+
+
+def _number_of(crl: x509.CertificateRevocationList) -> int:
+    """Return the CRL number, or 0 if there is none."""
+    return next((item.value.crl_number for item in crl.extensions if isinstance(item.value, x509.CRLNumber)), 0)
 
 
 def claims_same_ca(first: x509.CertificateRevocationList, second: x509.CertificateRevocationList) -> bool:

@@ -22,11 +22,13 @@ async def node_and_root():
     return node, Authority(now=node.runtime.now())
 
 
-def crl_of(ca, *revoked, key_id=b"reissued", name=None):
+def crl_of(ca, *revoked, key_id=b"reissued", name=None, number=None):
     entries = [x509.RevokedCertificateBuilder(one.certificate.serial_number, ca.now).build() for one in revoked]
     issuer = name or ca.held.certificate.subject
     builder = x509.CertificateRevocationListBuilder(issuer, ca.now, ca.now + DAY, revoked_certificates=entries)
     builder = builder.add_extension(x509.AuthorityKeyIdentifier(key_id, None, None), critical=False)
+    if number is not None:
+        builder = builder.add_extension(x509.CRLNumber(number), critical=False)
     return builder.sign(ca.held.key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
@@ -224,3 +226,17 @@ async def test_crl_dated_by_a_wrong_clock_blocks_no_later_revocation(before, aft
         await serve_after(-300, client)
     assert await log_in(node, office.issue().chain)
     assert not await log_in(node, client.chain)
+
+
+@pytest.mark.parametrize("number", [1, 3])
+async def test_crl_number_decides_whether_a_crl_ahead_of_the_clock_loses_a_revocation(number):
+    node, root = await node_and_root()
+    client = root.issue()
+    dated_earlier = crl_of(root, number=number)
+    root.now += DAY
+    served = [crl_of(root, client, number=2)]
+    with stub_http_server(lambda _: (200, served[-1].encode())) as url:
+        await configure(node, root, url=url)
+        served.append(dated_earlier)
+        await refresh(node)
+    assert bool(await log_in(node, client.chain)) == (number == 3)
