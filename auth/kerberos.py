@@ -245,7 +245,7 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
 async def _use_up(ctx: HandlerContext, view: StorageView, known_by: str) -> None:
     """Add a ticket to the cluster-wide replay cache. Raises LoginRejected for a replay."""
     expires_at = (int(ctx.now.timestamp()) // USED_S + 2) * USED_S  # entries last between one and two times USED_S
-    for at in (expires_at, expires_at - USED_S):
+    for at in (expires_at - USED_S, expires_at, expires_at + USED_S):  # the last is for a clock that was ahead
         if await view.get(f"used/{at}-{known_by}") is not None:
             raise LoginRejected("the ticket is a replay: each can be used once")
     view.put(f"used/{expires_at}-{known_by}", b"")

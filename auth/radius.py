@@ -10,6 +10,7 @@ The password is sent to the server and never stored. The server must sign its re
 from __future__ import annotations
 
 import io
+import math
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Annotated
 
@@ -45,10 +46,18 @@ from holdfast.core.plugin.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
 
 ATTEMPTS = 2
-"""How many times a request is sent, because UDP datagrams can be lost."""
+"""The least number of times that an unanswered request is sent, because UDP datagrams can be lost."""
 
-TIMEOUT_S_MAX = 10
-"""The longest wait for the server, whatever read_timeout is. It is also Vault's default."""
+TIMEOUT_S_MAX = 90
+"""The longest wait for the server. No request has a later deadline."""
+
+_VAULT_TIMEOUT_S = 10
+"""Vault's default read_timeout. A server that is silent for this long is reported as failing."""
+
+_RESEND_S = 5
+"""The longest delay that a lost datagram causes."""
+
+_ATTRIBUTE_BYTES_MAX = 253
 
 _REJECTED = "invalid username or password, or login is not allowed from this address"
 
@@ -66,7 +75,7 @@ class Server(Redacted, frozen=True, kw_only=True):
     port: Annotated[int, Integer("UDP port of the RADIUS server.", maximum=65535)] = 1812
     secret: Annotated[str, Text("RADIUS shared secret. An update may omit it unless host changes.", secret=True)] = ""
     read_timeout: Annotated[
-        int, Duration(f"Timeout for the server's response. At most {TIMEOUT_S_MAX} seconds apply.")
+        int, Duration("Timeout for the server's response, within the deadline of the login request.")
     ] = 5
     dial_timeout: Annotated[int, Duration(no_effect("RADIUS uses UDP, so only read_timeout applies"))] = 10
     nas_identifier: Annotated[str, Text("NAS-Identifier attribute to send with each request.", bytes_max=253)] = ""
@@ -147,6 +156,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise InvalidArgument("username is missing", field="username")
     if not is_normalized(name) or "/" in name:
         raise LoginRejected("the username is not normalized, or contains a slash")
+    if len(name.encode()) > _ATTRIBUTE_BYTES_MAX:
+        raise LoginRejected("the username is too long for RADIUS")
     check_network(ctx, config.params)
     alias = await ctx.compute(accepted, config.server, name, ctx.data["password"])
     if not alias:
@@ -180,13 +191,12 @@ def accepted(server: Server, name: str, password: str) -> str:
             return Outcome.TIMED_OUT
         return Outcome.FAILED if isinstance(error, OSError) else Outcome.ABANDONED
 
-    timeout_s = min(server.read_timeout or TIMEOUT_S_MAX, TIMEOUT_S_MAX)
+    timeout_s = min(server.read_timeout or _VAULT_TIMEOUT_S, TIMEOUT_S_MAX)
     client = Client(
         server.host,
         authport=server.port or 1812,
         secret=server.secret.encode(),
         dict=Dictionary(io.StringIO(_ATTRIBUTES)),
-        retries=ATTEMPTS,
         enforce_ma=server.require_message_authenticator,
     )
     request = client.CreateAuthPacket(code=packet.AccessRequest, User_Name=name, NAS_Port=server.nas_port)
@@ -194,10 +204,12 @@ def accepted(server: Server, name: str, password: str) -> str:
     if server.nas_identifier:
         request["NAS-Identifier"] = server.nas_identifier
     try:
-        with Attempt(join_address(server.host, client.authport), classify, timeout_s) as attempt:
+        with Attempt(join_address(server.host, client.authport), classify, min(timeout_s, _VAULT_TIMEOUT_S)) as attempt:
             resolved = SERVER_NAMES.resolve(server.host, verified=False, timeout_s=cap_timeout(LOOKUP_TIMEOUT_S))
             client.server = resolved.addresses[0]  # a second server could ask the user for a second factor again
-            client.timeout = cap_timeout(timeout_s) / ATTEMPTS
+            wait_s = cap_timeout(timeout_s)
+            client.retries = max(ATTEMPTS, math.ceil(wait_s / _RESEND_S))
+            client.timeout = wait_s / client.retries
             attempt.may_wait_for_user = True
             response = client.SendPacket(request)
     except Timeout:
@@ -229,7 +241,7 @@ ATTRIBUTE NAS-Identifier 32 string
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
     data = {**ctx.data, "host": ctx.data["host"] and ctx.data["host"].lower(), "secret": ctx.data["secret"] or None}
     if before is None and ctx.like_vault and data["read_timeout"] is None:
-        data["read_timeout"] = TIMEOUT_S_MAX
+        data["read_timeout"] = _VAULT_TIMEOUT_S
     server = updated(Server if before is None else before.server, data)
     if not data["secret"] and (before is None or before.server.host.lower() != server.host.lower()):
         raise InvalidArgument("secret is missing: send it whenever host changes", field="secret")

@@ -9,7 +9,7 @@ role's machines out. As in Vault, only a wrong secret ID for an existing role co
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -21,6 +21,7 @@ from holdfast.auth.approle.records import (
     SecretId,
     encode,
     hashes,
+    id_variants,
     load_role,
     remove,
     role_with,
@@ -109,7 +110,7 @@ class ApproleMethod:
     async def login_role(self, ctx: HandlerContext, view: StorageView) -> str:
         """Return the name of the role that has a login's role ID."""
         hashed = await hashes(view)
-        for role_id in _as_typed(ctx.data.get("role_id", "")):
+        for role_id in id_variants(ctx.data.get("role_id", "")):
             if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
                 return role_match[0]
         return ""
@@ -144,27 +145,17 @@ class _LoginRecords(NamedTuple):
 
 async def _load_login_records(ctx: HandlerContext, view: StorageView) -> _LoginRecords:
     hashed = await hashes(view)
-    for role_id in _as_typed(ctx.data["role_id"]):
+    for role_id in id_variants(ctx.data["role_id"]):
         if (role_match := await role_with(view, hashed.role_id(role_id))) is not None:
             break
     else:
         raise LoginRejectedWithoutGuess("no role has this role ID")
     name, role = role_match
-    for secret_id in _as_typed(ctx.data["secret_id"]) if role.bind_secret_id else ():
+    for secret_id in id_variants(ctx.data["secret_id"]) if role.bind_secret_id else ():
         its_hash = hashed.secret_id(role, secret_id)
         if (secret := await secret_id_with(view, role, its_hash)) is not None:
             return _LoginRecords(role, name, its_hash, secret)
     return _LoginRecords(role, name, "", None)
-
-
-def _as_typed(text: str) -> Iterator[str]:
-    """Yield a submitted ID as it is and then, if that differs, without surrounding whitespace.
-
-    An ID that the client read from a file often ends with a newline.
-    """
-    yield text
-    if (stripped := text.strip()) != text:
-        yield stripped
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:

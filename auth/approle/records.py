@@ -16,7 +16,7 @@ The secret IDs of roles with `local_secret_ids` have the same paths in the mount
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from typing import Annotated, Any
 
@@ -147,6 +147,16 @@ ROLE_NAME = {"role_name": Capture("Name of the role (case-insensitive).", LOGIN_
 def role_name(ctx: HandlerContext) -> str:
     """Return the role name in the request path, in lower case as in Vault."""
     return ctx.fields["role_name"].lower()
+
+
+def id_variants(text: str) -> Iterator[str]:
+    """Yield a submitted ID as it is and then, if that differs, without surrounding whitespace.
+
+    An ID that the client read from a file often ends with a newline.
+    """
+    yield text
+    if (stripped := text.strip()) != text:
+        yield stripped
 
 
 async def load_role(view: StorageView, name: str) -> Role | None:

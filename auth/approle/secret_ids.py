@@ -11,6 +11,7 @@ from holdfast.auth.approle.records import (
     SecretId,
     accessor_path,
     hashes,
+    id_variants,
     load_secret_id,
     remove,
     require_role,
@@ -146,8 +147,11 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
     custom = ctx.data.get("secret_id", "")
     secret = custom or _drawn(ctx)
     hashed = await hashes(view, ctx.random_bytes)
-    if custom and await load_secret_id(view, role, hashed.secret_id(role, secret)) is not None:
-        raise AlreadyExists("the role already has this secret ID: destroy it first, or choose a different one")
+    digest = hashed.secret_id(role, secret)
+    if custom and (existing := await load_secret_id(view, role, digest)) is not None:
+        if not existing.ended(ctx.now):
+            raise AlreadyExists("the role already has this secret ID: destroy it first, or choose a different one")
+        await remove(view, role, digest, existing)
     record = SecretId(
         accessor=_drawn(ctx),
         created=ctx.now,
@@ -159,7 +163,7 @@ async def _generate(ctx: HandlerContext, view: StorageView) -> Response:
         token_cidrs=ctx.data["token_bound_cidrs"],
         vault_hmac=hashed.vault_hmac(role, secret),
     )
-    await store(view, role, hashed.secret_id(role, secret), record)
+    await store(view, role, digest, record)
     warnings: tuple[str, ...] = ()
     if custom and len(custom) < _CUSTOM_CHARS_ADVISED:
         warnings = (_SHORT,)
@@ -237,15 +241,15 @@ async def _load_requested_secret_id(ctx: HandlerContext, view: StorageView) -> t
     """Load the secret ID that the request names by value or by accessor. Raises NotFound."""
     role, hashed = await require_role(ctx, view), await hashes(view)
     if "secret_id" in ctx.data:
-        digest = hashed.secret_id(role, ctx.data["secret_id"])
+        digests = [hashed.secret_id(role, variant) for variant in id_variants(ctx.data["secret_id"])]
     else:
         path = accessor_path(role.uuid, hashed.accessor(ctx.data["secret_id_accessor"]))
         record = await secret_ids_of(view, role).get(path)
-        digest = "" if record is None else record.decode()
-    secret = await load_secret_id(view, role, digest) if digest else None
-    if secret is None:
-        raise NotFound("the secret ID does not exist or has expired")
-    return role, digest, secret
+        digests = [record.decode()] if record else []
+    for digest in digests:
+        if (secret := await load_secret_id(view, role, digest)) is not None:
+            return role, digest, secret
+    raise NotFound("the secret ID does not exist or has expired")
 
 
 async def _tidy(ctx: HandlerContext, view: StorageView) -> Response:

@@ -44,6 +44,8 @@ BYTES_MAX = 1024 * 1024
 _GOOGLE_THROTTLING = re.compile(rb'"reason":\s*"(rateLimitExceeded|userRateLimitExceeded|RATE_LIMIT_EXCEEDED)"')
 """Some of Google's APIs throttle with status 403."""
 
+_GITHUB_THROTTLING = re.compile(rb"API rate limit exceeded|exceeded a secondary rate limit")
+
 
 class UnexpectedStatus(Exception):
     """The cause of the Unavailable error that an HTTP status has led to."""
@@ -186,7 +188,9 @@ def _translated(who: str) -> Iterator[None]:
 def _accepted_body(who: str, response: http.Response, rejections: Container[int], *, told: bool) -> bytes | None:
     if 200 <= response.status < 300:
         return response.body
-    if response.status == 403 and _GOOGLE_THROTTLING.search(response.body):
+    if response.status == 403 and (
+        _GOOGLE_THROTTLING.search(response.body) or _GITHUB_THROTTLING.search(response.body)
+    ):
         raise Unreachable(f"{who} is throttling requests: retry later")
     if response.status in rejections:
         return response.body if told else None

@@ -19,7 +19,7 @@ from support.servers.kdc import PASSWORD, SERVICE, Kerberos, kerberos
 from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.servers.vault_server import vault_command
 
-from holdfast.auth.kerberos import KerberosMethod
+from holdfast.auth.kerberos import USED_S, KerberosMethod
 from holdfast.common.gssapi import token_for
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
@@ -143,3 +143,12 @@ def test_spnego_login_over_http(realm: Kerberos, running: Running, holdfast: Hol
     assert printed.returncode == 0, printed.stderr
     assert "staff" in printed.stdout
     assert PASSWORD not in printed.stdout
+
+
+async def test_replay_is_rejected_after_the_clock_steps_back(realm: Kerberos) -> None:
+    node = await node_with(realm)
+    ticket = token_for(SERVICE)
+    node.time += USED_S - node.runtime.now().timestamp() % USED_S + 1
+    await login(node, ticket)
+    node.time -= 2
+    assert "is a replay" in await refused(node, ticket)

@@ -4,11 +4,12 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from pyrad.client import Client
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
 from support.servers.freeradius import PASSWORD, SECRET, freeradius
 
-from holdfast.auth.radius import RadiusMethod
+from holdfast.auth.radius import RadiusMethod, Server, accepted
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable
 
 
@@ -70,3 +71,21 @@ async def test_wrong_shared_secret_is_distinct_error_and_hidden(port: int) -> No
 async def test_alias_is_username_returned_by_server(port: int) -> None:
     node = await node_with(port)
     assert (await login(node, "ada@example.com"))["entity_id"] == (await login(node, "ada"))["entity_id"]
+
+
+async def test_username_longer_than_an_attribute_is_rejected(port: int) -> None:
+    with pytest.raises(Unauthenticated):
+        await login(await node_with(port), "a" * 254)
+
+
+def test_long_read_timeout_leaves_time_for_a_second_factor(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    waits = []
+    send = Client.SendPacket
+
+    def record_wait(client: Client, request: Any) -> Any:
+        waits.append(client.retries * client.timeout)
+        return send(client, request)
+
+    monkeypatch.setattr(Client, "SendPacket", record_wait)
+    assert accepted(Server(host="127.0.0.1", port=port, secret=SECRET, read_timeout=60), "ada", PASSWORD)
+    assert waits == [60]

@@ -461,3 +461,23 @@ async def test_secret_id_metadata_reaches_the_alias_only_in_vault_mode(vault_mod
     auth = await login(node, (await secret_id(node, {"metadata": {"host": "a"}}))["secret_id"])
     (alias,) = (await node.ask("read", f"identity/entity/id/{auth['entity_id']}"))["aliases"]
     assert alias["metadata"] == {"role_name": "web"} | ({"host": "a"} if vault_mode else {})
+
+
+async def test_a_secret_id_with_a_trailing_newline_can_be_destroyed() -> None:
+    node = await started()
+    from_file = (await secret_id(node))["secret_id"] + "\n"
+    await login(node, from_file)
+    await node.ask("update", "auth/approle/role/web/secret-id/destroy", {"secret_id": from_file})
+    with pytest.raises(Unauthenticated):
+        await login(node, from_file)
+
+
+async def test_an_expired_custom_secret_id_can_be_registered_again() -> None:
+    node = await started(secret_id_ttl=60)
+    path = "auth/approle/role/web/custom-secret-id"
+    accessor = (await node.ask("update", path, {"secret_id": "custom"}))["secret_id_accessor"]
+    node.time += 60
+    await node.ask("update", path, {"secret_id": "custom"})
+    with pytest.raises(NotFound):
+        await node.ask("update", "auth/approle/role/web/secret-id-accessor/destroy", {"secret_id_accessor": accessor})
+    await login(node, "custom")

@@ -147,3 +147,10 @@ async def test_a_renamed_account_does_not_take_the_entity_of_its_names_next_owne
     github.people |= {"ghp_ada": ("Lovelace", [ACME], []), "ghp_next": ("Ada", [ACME], [])}
     entity_id = (await login(node, "ghp_next"))["entity_id"]
     assert (await login(node, "ghp_ada"))["entity_id"] != entity_id
+
+
+@pytest.mark.parametrize("message", ["API rate limit exceeded", "You have exceeded a secondary rate limit"])
+def test_throttling_is_not_reported_as_an_invalid_token(message: str) -> None:
+    body = json.dumps({"message": message}).encode()
+    with stub_http_server(lambda _: (403, body)) as url, pytest.raises(Unavailable, match="retry later"):
+        member(url, 7, "ghp_ada")

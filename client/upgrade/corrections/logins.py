@@ -1,0 +1,36 @@
+"""Corrections of AppRole, EC2, GitHub and RADIUS logins."""
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="replaced EC2 role tags",
+        change="A token keeps the `max_ttl` of its login's [role tag](../auth-methods/aws.md#role-tags), and is not"
+        " renewed if that tag is denied. **Another tag on the instance lifted both restrictions**",
+        action="Revoke the tokens that instances got before their tags were replaced",
+        reason="security",
+        check="the tags of your instances",
+    ),
+    Correction(
+        area="slow RADIUS servers",
+        change="A `read_timeout` above 10 seconds applies, within the login's deadline",
+        action="",
+        reason="Vault",
+        check="your RADIUS server",
+    ),
+    Correction(
+        area="GitHub rate limits",
+        change="A login that GitHub throttles gets a 5xx status. It was rejected as if its token were invalid",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="secret ID values",
+        change="Looking up or destroying a secret ID ignores surrounding whitespace, as a login does. An expired"
+        " custom secret ID can be registered again at once",
+        action="",
+        reason="security",
+        check="your clients and scripts",
+    ),
+)
