@@ -19,7 +19,7 @@ from support.samples.aws import POLICY
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 _BLOCK = re.compile(r"<!-- try: provider -->\n```sh\n(.*?)```", re.DOTALL)

@@ -20,6 +20,8 @@ from support.servers.moto_server import MotoServer, moto_server
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 from support.servers.vault_server import vault_command
 
+pytestmark = pytest.mark.loopback_only
+
 POLICY = """{
     "Version": "2012-10-17",
     "Statement": [

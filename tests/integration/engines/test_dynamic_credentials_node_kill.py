@@ -27,7 +27,7 @@ from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.plugin.side_effects import CONFIRMED_S, LATE_S
 
-pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.loopback_only, pytest.mark.timeout(600)]
 
 UNDONE_S = CONFIRMED_S + GRACE_S + LATE_S + 2 * SLOT_S + 60
 """The time limit, from the request, for deleting orphaned accounts.

@@ -9,7 +9,7 @@ from support.released import install
 from support.running import eventually, running_cluster
 from support.samples.gcp import BINDINGS, ENGINE
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]
 
 
 def test_queues_of_the_release_are_migrated() -> None:

@@ -203,6 +203,9 @@ class GcpEngineHistory(_GoogleHistory):
         assert not deleted, f"deleted in the mount, but not in the cloud: {deleted}"
         unreported = [email for email in left | granted if email not in reports]
         assert not unreported, f"left without a report: {unreported}"
+        named = " ".join(re.findall(r"the key ((?:\w+ or )*\w+)", reports)).split()
+        keys = [(email, key) for email in left for key in self.cloud.accounts[email] if key not in named]
+        assert not keys, f"keys were left without a report: {keys}"
 
 
 def _static_email(name: str) -> str:

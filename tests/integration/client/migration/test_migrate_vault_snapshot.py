@@ -31,7 +31,7 @@ from holdfast.client.migration.snapshot.unseal_keys import parse_keys
 from holdfast.client.migration.verification.checks import verify_live, verify_snapshot
 from holdfast.client.migration.verification.comparison import Result
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]
 
 _SOURCE, _, _UPGRADE = os.environ.get("SNAPSHOT_SOURCE", "").partition(":")
 
