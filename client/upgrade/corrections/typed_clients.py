@@ -14,7 +14,11 @@ CORRECTIONS = (
         check="your clients and scripts",
         differences=(
             Difference(
-                request=".*", field=r"(.*\.)?listing_visibility", before="(, )*", after="<absent>", vault_mode=True
+                request=".*(sys/(mounts|auth|internal/ui/mounts)|(secrets|auth) list).*",
+                field=r"(.*\.)?listing_visibility",
+                before="(, )*",
+                after="<absent>",
+                vault_mode=True,
             ),
         ),
     ),
