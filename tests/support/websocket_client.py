@@ -9,7 +9,7 @@ import socket
 import ssl
 from collections import deque
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from websockets.client import ClientProtocol
 from websockets.datastructures import Headers
@@ -50,7 +50,8 @@ class WebSocketClient:
 
     def _next(self) -> Frame | Response:
         while not self._received:
-            self._connection.sendall(b"".join(self.protocol.data_to_send()))
+            with suppress(ConnectionError, ssl.SSLEOFError):  # a late pong fails, but the close frame can be read
+                self._connection.sendall(b"".join(self.protocol.data_to_send()))
             data = self._connection.recv(65536)
             assert data, "the connection ended without a close frame"
             self.protocol.receive_data(data)

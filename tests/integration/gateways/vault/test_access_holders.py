@@ -6,7 +6,8 @@ Two tokens lose access, and a third keeps it unless the change affects everyone.
 import http.client
 import json
 import ssl
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -32,13 +33,16 @@ auto_auth { method "token_file" { config = { token_file_path = "token" } } }
 vault { retry { num_retries = -1 } }
 cache {
   cache_static_secrets = true
-  static_secret_token_capability_refresh_interval = "2s"
+  static_secret_token_capability_refresh_interval = "INTERVAL"
 }
 listener "tcp" {
   address = "127.0.0.1:PORT"
   tls_disable = true
 }
 """
+
+CONNECTIONS = 16
+"""Concurrent reads share their read barriers, and so cost much less."""
 
 ENCRYPTED = "0"
 PLAIN = "1"
@@ -104,6 +108,33 @@ def value_of(response: Any) -> Any:
     return (response.get("data") or {}).get("data")
 
 
+def read_all(connect: Callable[[], http.client.HTTPConnection], token: str, names: list[str]) -> dict[str, Any]:
+    """Return the response for each secret."""
+
+    def read_share(first: int) -> dict[str, Any]:
+        with closing(connect()) as connection:
+            return {
+                name: send(connection, "GET", f"team/secret/data/{name}", token) for name in names[first::CONNECTIONS]
+            }
+
+    with ThreadPoolExecutor(CONNECTIONS) as pool:
+        return {
+            name: response for share in pool.map(read_share, range(CONNECTIONS)) for name, response in share.items()
+        }
+
+
+def await_each(names: list[str], find_remaining: Callable[[list[str]], list[str]], what: str) -> None:
+    """Wait for the first two secrets and then for the others, asking again only about those that remain."""
+
+    def is_done() -> bool:
+        remaining[:] = find_remaining(remaining)
+        return not remaining
+
+    for part in (names[:2], names[2:]):
+        remaining = list(part)
+        eventually(is_done, what, every_s=0.3)
+
+
 @dataclass
 class Site:
     running: Running
@@ -113,10 +144,15 @@ class Site:
     def __post_init__(self) -> None:
         self.tls = ssl.create_default_context(cafile=self.running.cluster.ca_file)
 
-    def send(self, method: str, path: str, token: str, data: Any = None, host: str = "127.0.0.1") -> Any:
+    def connect(self, host: str = "127.0.0.1") -> http.client.HTTPConnection:
         address = self.running.cluster.nodes[0].api_address
-        connection = http.client.HTTPSConnection(address, context=self.tls, timeout=60, source_address=(host, 0))
-        with closing(connection):
+        return http.client.HTTPSConnection(address, context=self.tls, timeout=60, source_address=(host, 0))
+
+    def connect_to_proxy(self) -> http.client.HTTPConnection:
+        return http.client.HTTPConnection("127.0.0.1", self.proxy_port, timeout=90)
+
+    def send(self, method: str, path: str, token: str, data: Any = None, host: str = "127.0.0.1") -> Any:
+        with closing(self.connect(host)) as connection:
             return send(connection, method, path, token, data)
 
     def try_write(self, path: str, data: Any) -> Any:
@@ -147,12 +183,12 @@ def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
             policy(name="other"),
         ):
             site.write(path, data)
-        with running.client(namespace="team") as client:
-            for name in site.names:
-                client.kv.put(name, {"password": name})
+        with running.client(namespace="team") as client, ThreadPoolExecutor(CONNECTIONS) as pool:
+            list(pool.map(lambda name: client.kv.put(name, {"password": name}), site.names))
         home = tmp_path_factory.mktemp("proxy")
         (home / "token").write_text(running.token)
-        (home / "proxy.hcl").write_text(PROXY.replace("PORT", str(site.proxy_port)))
+        interval = f"{2 + len(site.names) // 300}s"  # or the node does nothing but check
+        (home / "proxy.hcl").write_text(PROXY.replace("PORT", str(site.proxy_port)).replace("INTERVAL", interval))
         arguments = "proxy", "-config=proxy.hcl", "-log-level=debug"
         with run_vault(running, running.cluster.nodes[1], home, "", *arguments) as output:
             eventually(lambda: "finished pre-event stream update" in output.read_text(), "the proxy subscribes")
@@ -165,22 +201,18 @@ class Holders:
     def __init__(self, site: Site, node: LocalNode, token: str, names: list[str], stack: ExitStack) -> None:
         self.site = site
         self.token = token
-        self.sample = [ENCRYPTED, PLAIN, *names[2::97], *names[50::250]]
+        self.names = names
         client = stack.enter_context(site.running.client(node.api_address, token=token, namespace="team"))
-        self.proxy = stack.enter_context(closing(http.client.HTTPConnection("127.0.0.1", site.proxy_port, timeout=90)))
         self.cache = stack.enter_context(CachedKv(client, max_age_s=2))
         self.watch = stack.enter_context(client.kv.watch(names[:100], heartbeat_s=1)).events()
         next(self.watch)
         url = f"wss://{node.api_address}/v1/sys/events/subscribe/kv*?json=true&namespaces=team"
         self.events = stack.enter_context(open_websocket(url, token, site.tls))
-        assert all(self.read_cache(name) for name in names)
-        assert all(value_of(self.read_proxy(name)) for name in names)
+        self.fill_cache(names)
+        await_each(names, self.fill_proxy, "the proxy has the secrets")
 
     def read_directly(self, name: str) -> Any:
         return value_of(self.site.send("GET", f"team/secret/data/{name}", self.token))
-
-    def read_proxy(self, name: str) -> Any:
-        return send(self.proxy, "GET", f"team/secret/data/{name}", self.token)
 
     def read_cache(self, name: str) -> Any:
         try:
@@ -188,20 +220,36 @@ class Holders:
         except HoldfastError:
             return None
 
-    def holds(self, name: str) -> bool:
-        """Return whether both caches have a secret, and would keep it for as long as nothing changes."""
-        self.read_cache(name)
-        entry = self.cache._entries._kept.get(Key("secret", name, 0))
-        return entry is not None and entry.watched and self.read_proxy(name)["is_hit"]
+    def fill_cache(self, names: list[str]) -> list[str]:
+        """Return the secrets that `CachedKv` would not yet keep for as long as nothing changes."""
 
-    def await_caches(self) -> None:
-        expected = [self.read_directly(name) for name in self.sample]
-        eventually(lambda: list(map(self.read_cache, self.sample)) == expected, "CachedKv agrees", every_s=0.3)
-        eventually(
-            lambda: [value_of(self.read_proxy(name)) for name in self.sample] == expected,
-            "the proxy agrees",
-            every_s=0.3,
-        )
+        def is_watched(name: str) -> bool:
+            entry = self.cache._entries._kept.get(Key("secret", name, 0))
+            return entry is not None and entry.watched
+
+        remaining = [name for name in names if not is_watched(name)]
+        with ThreadPoolExecutor(CONNECTIONS) as pool:
+            assert all(pool.map(self.read_cache, remaining))
+        return remaining
+
+    def fill_proxy(self, names: list[str]) -> list[str]:
+        responses = read_all(self.site.connect_to_proxy, self.token, names)
+        return [name for name in names if not responses[name]["is_hit"]]
+
+    def await_caches(self, names: list[str]) -> None:
+        direct = read_all(self.site.connect, self.token, names)
+
+        def compare_cache(names: list[str]) -> list[str]:
+            with ThreadPoolExecutor(CONNECTIONS) as pool:
+                values = dict(zip(names, pool.map(self.read_cache, names), strict=True))
+            return [name for name in names if values[name] != value_of(direct[name])]
+
+        def compare_proxy(names: list[str]) -> list[str]:
+            responses = read_all(self.site.connect_to_proxy, self.token, names)
+            return [name for name in names if value_of(responses[name]) != value_of(direct[name])]
+
+        await_each(names, compare_cache, "CachedKv agrees")
+        await_each(names, compare_proxy, "the proxy agrees")
 
     def watch_reports_write(self) -> bool:
         try:
@@ -238,20 +286,17 @@ def test_every_holder_agrees_with_a_direct_read(site: Site, change: str) -> None
             Holders(site, first, child["client_token"], site.names[:3], stack),
             Holders(site, third, other["client_token"], site.names[:3], stack),
         ]
-        eventually(
-            lambda: not [name for one in holders for name in one.sample if not one.holds(name)],
-            "the secrets are cached",
-            every_s=0.5,
-        )
+        for holder in holders:
+            await_each(holder.names, holder.fill_cache, "CachedKv watches the secrets")
         site.write(*restriction)
         for step in undo:
             stack.callback(site.write, *step)
         eventually(lambda: not all(map(holders[0].read_directly, (ENCRYPTED, PLAIN))), "a read fails", every_s=0.3)
         for holder in holders:
-            holder.await_caches()
+            holder.await_caches(holder.names)
         site.try_write(f"team/secret/data/{PLAIN}", {"data": {"password": change}})
         site.write("secret/data/last", {"data": {}})
         for holder in holders:
             assert holder.watch_reports_write() == all(map(holder.read_directly, (ENCRYPTED, PLAIN)))
             assert holder.stream_reports_write() == bool(holder.read_directly(PLAIN))
-            holder.await_caches()
+            holder.await_caches([ENCRYPTED, PLAIN])
