@@ -9,6 +9,9 @@ from holdfast.core.plugin import Text
 from holdfast.core.plugin.helpers.label_selectors import parse_document
 from holdfast.proto.errors import InvalidArgument
 
+RULE_FIELDS = ("apiGroups", "resources", "resourceNames", "nonResourceURLs", "verbs")
+"""The API server ignores any other field, and a rule without resourceNames applies to every object."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class Rules(Text):
@@ -33,4 +36,21 @@ def parse_rules(text: str) -> list[dict[str, Any]]:
     document = parse_document(text)
     rules = document.get("rules") if isinstance(document, dict) else None
     valid = isinstance(rules, list) and all(isinstance(rule, dict) and rule.get("verbs") for rule in rules)
-    return rules if valid and rules else []
+    return [_normalize_case(rule) for rule in rules] if valid and rules else []
+
+
+def warn_of_unknown_fields(text: str) -> tuple[str, ...]:
+    """Return a warning if a rule has a field that the API server would ignore."""
+    if all(name in RULE_FIELDS for rule in parse_rules(text) for name in rule):
+        return ()
+    warning = (
+        "generated_role_rules has a field that Kubernetes ignores, so tokens may get more access than intended: use"
+        f" only {', '.join(RULE_FIELDS)}"
+    )
+    return (warning,)
+
+
+def _normalize_case(rule: dict[str, Any]) -> dict[str, Any]:
+    """Field names are case-insensitive in Vault, but not in the API server. An exact name takes precedence."""
+    missing = {name.lower(): name for name in RULE_FIELDS if name not in rule}
+    return {missing.get(str(name).lower(), name): value for name, value in rule.items()}
