@@ -7,7 +7,7 @@ Errors include only the LDAP result name, because the server's message may quote
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
 
@@ -61,6 +61,19 @@ class LdapClient:
         base = ",".join(parent for parent in parents if parent.startswith("dc=")) or config.userdn
         with _connected(config, until) as connection:
             return _matches(connection, base, f"({attribute}={escape_filter_chars(value)})", SUBTREE)
+
+    def find_first_account(self, config: Config, usernames: Sequence[str], until: Deadline) -> str:
+        """Return the first name that matches exactly one account. For a handler, so it raises only a HoldfastError."""
+        try:
+            with _connected(config, until) as connection:
+                for username in usernames:
+                    until.remaining_s()
+                    with suppress(_NoUniqueAccount):
+                        _find_dn(connection, config, username)
+                        return username
+        except NothingDone as nothing:
+            raise nothing.error from None
+        raise _NoUniqueAccount().error
 
     def log_in(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         """Bind as an account, with one attempt. If `dn` is empty, the account is looked up by username."""
@@ -203,12 +216,7 @@ def _find_first(connection: Any, config: Config, tests: Sequence[tuple[str, str]
         if entries:
             break
     if len(entries) != 1:
-        raise NothingDone(
-            FailedPrecondition(
-                "the directory does not have exactly one account with this name: check the name, userdn and"
-                " userattr, or give a static role its dn"
-            )
-        )
+        raise _NoUniqueAccount
     return str(entries[0])
 
 
@@ -253,6 +261,18 @@ def _bound(config: Config, url: str, password: str, until: Deadline) -> Iterator
     with connected(config, url, timeout_s, user=config.bind_name, password=password.encode()) as connection:
         connection.bind()
         yield connection
+
+
+class _NoUniqueAccount(NothingDone):
+    """A name matches no account, or several."""
+
+    def __init__(self) -> None:
+        super().__init__(
+            FailedPrecondition(
+                "the directory does not have exactly one account with this name: check the name, userdn and"
+                " userattr, or give a static role its dn"
+            )
+        )
 
 
 class _LdapRejected(NothingDone):

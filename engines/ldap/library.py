@@ -39,12 +39,13 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import UNCONFIRMED
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import LATE_S, SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.records import (
     LENT,
     LIBRARY,
     CheckOut,
+    Config,
     Library,
     account_path,
     config_for_revocation,
@@ -110,6 +111,7 @@ class Libraries(Folder[Library]):
                         "Check out an account.",
                         _CHECK_OUT_PARAMETERS,
                         writes=True,
+                        calls_external=True,
                         presentation=UNCONFIRMED,
                     )
                 },
@@ -235,12 +237,8 @@ class Libraries(Folder[Library]):
     async def check_out(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Check out the first available account."""
         library, config = await self.load(ctx, view), await load_config(view)
-        for account in library.service_account_names:
-            path = account_path(LENT, account)
-            if await find(view, path, CheckOut) is None:
-                break
-        else:
-            raise InvalidArgument("No service accounts available for check-out: retry after an account is checked in")
+        account = await self._choose_account(ctx, view, library, config)
+        path = account_path(LENT, account)
         checkout = CheckOut(
             id=ctx.random_bytes(12).hex(),
             library=ctx.fields["name"],
@@ -268,6 +266,16 @@ class Libraries(Folder[Library]):
             act=SideEffect(do=do, record=record, forget=discard_intent),
         )
 
+    async def _choose_account(self, ctx: HandlerContext, view: StorageView, library: Library, config: Config) -> str:
+        """Skip accounts that have left the directory. They stay available, so they would block every later one."""
+        names = library.service_account_names
+        available = [name for name in names if await find(view, account_path(LENT, name), CheckOut) is None]
+        if not available:
+            raise InvalidArgument("No service accounts available for check-out: retry after an account is checked in")
+        if len(available) == 1:
+            return available[0]
+        return await ctx.compute(self._directory.find_first_account, config, tuple(available), Deadline(SIDE_EFFECT_S))
+
     async def check_in(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Check in accounts. Their leases remain until they expire, and revoking them then has no effect."""
         library, config = await self.load(ctx, view), await load_config(view)
@@ -294,7 +302,7 @@ class Libraries(Folder[Library]):
             )
         if not checkouts:
             return Response(data={"check_ins": []})
-        passwords = {account: await new_password(ctx, config) for account in checkouts}
+        passwords = {account: await _new_check_in_password(ctx, config) for account in checkouts}
 
         async def do(context: SideEffectContext) -> None:
             for account, password in passwords.items():
@@ -325,13 +333,17 @@ class Libraries(Folder[Library]):
         if checkout is None or checkout.id != context.private["lent"]:
             return
         config = await config_for_revocation(context, view)
-        try:
-            password = await new_password(context, config)
-        except FailedPrecondition:  # a deleted password policy must not leave the borrower's password valid
-            password = await new_password(context, msgspec.structs.replace(config, password_policy=""))
+        password = await _new_check_in_password(context, config)
         await self._threads.undo(self._directory.set_password, config, context.private["account"], "", password)
         if checkout.given or context.now.timestamp() >= checkout.since + LATE_S:
             view.delete(path)
+
+
+async def _new_check_in_password(context: HandlerContext | LeaseContext, config: Config) -> str:
+    try:
+        return await new_password(context, config)
+    except FailedPrecondition:  # a deleted password policy must not leave the borrower's password valid
+        return await new_password(context, msgspec.structs.replace(config, password_policy=""))
 
 
 def _nested_only_in_vault_mode(spec: PathSpec) -> PathSpec:

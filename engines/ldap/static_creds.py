@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+import msgspec
+
 from holdfast.core.plugin import (
     Boolean,
     Duration,
@@ -24,6 +26,7 @@ from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.ldap.client import LdapClient
+from holdfast.engines.ldap.ldif import normalize_dn
 from holdfast.engines.ldap.records import (
     STATIC,
     Config,
@@ -41,6 +44,11 @@ _PARAMETERS: Mapping[str, Field] = {
         "Do not rotate the password when the role is created, but only when it is first due.", default=None
     ),
 }
+
+_CHANGED_DN_WARNING = (
+    "dn has changed, but the password has not: if it names another account, write to rotate-role/<name>, because"
+    " static-cred/<name> returns the previous account's password until then"
+)
 
 
 class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
@@ -136,6 +144,15 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
 
     async def _log_in(self, system: Config, role: StaticRole, until: Deadline) -> None:
         await self._threads(self._directory.log_in, system, role.username, role.dn, role.password, until)
+
+    async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Create or update a role. A new `dn` does not rotate the password, because the account may only have moved."""
+        before = await self.find(ctx, view)
+        response = await super().write(ctx, view)
+        dn = ctx.data["dn"]
+        if before is None or dn is None or normalize_dn(dn) == normalize_dn(before.dn):
+            return response
+        return msgspec.structs.replace(response, warnings=(_CHANGED_DN_WARNING,))
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a role. In Vault mode, deleting a missing role is an error, as in Vault."""

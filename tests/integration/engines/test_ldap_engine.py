@@ -358,3 +358,40 @@ async def test_missing_account_is_looked_for_at_its_own_servers_until_it_has_rep
         assert manager.add(dn, "inetOrgPerson", {"cn": "late", "sn": "late"})
     await work_for(rig, 1)
     assert dn not in people(directory)
+
+
+async def test_a_check_out_skips_an_account_that_has_left_the_directory(directory: Slapd) -> None:
+    rig = await started(directory)
+    dns = {name: add_account(directory, name) for name in ("left-1", "left-2", "remaining")}
+    await rig.ask("update", "ldap/library/team", {"service_account_names": list(dns)})
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.delete(dns["left-1"])
+        assert manager.delete(dns["left-2"])
+    checkout = await rig.ask("update", "ldap/library/team/check-out")
+    assert logs_in(directory, dns["remaining"], checkout["password"])
+    with pytest.raises(FailedPrecondition, match="exactly one account"):
+        await rig.ask("update", "ldap/library/team/check-out")
+
+
+async def test_a_check_in_works_after_the_password_policy_is_deleted(directory: Slapd) -> None:
+    rig = await started(directory)
+    dn = add_account(directory, "returned")
+    await rig.ask("update", "sys/policies/password/p", {"policy": 'length = 8\nrule "charset" { charset = "a" }'})
+    await rig.ask("update", "ldap/config", {"password_policy": "p"})
+    await rig.ask("update", "ldap/library/team", {"service_account_names": "returned"})
+    checkout = await rig.ask("update", "ldap/library/team/check-out")
+    await rig.ask("delete", "sys/policies/password/p")
+    await rig.ask("update", "ldap/library/manage/team/check-in")
+    assert not logs_in(directory, dn, checkout["password"])
+
+
+async def test_changing_the_dn_of_a_static_role_warns_that_it_needs_a_rotation(directory: Slapd) -> None:
+    rig = await started(directory)
+    role = {"username": "app", "dn": add_account(directory, "old-app"), "rotation_period": "1h"}
+    await rig.ask("update", "ldap/static-role/app", role)
+    assert not (await rig.respond("update", "ldap/static-role/app", role)).warnings
+    dn = add_account(directory, "new-app")
+    [warning] = (await rig.respond("update", "ldap/static-role/app", {"dn": dn})).warnings
+    assert "rotate-role" in warning
+    await rig.ask("update", "ldap/rotate-role/app")
+    assert logs_in(directory, dn, (await rig.ask("read", "ldap/static-cred/app"))["password"])

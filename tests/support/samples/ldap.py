@@ -39,6 +39,9 @@ class FakeDirectory(LdapClient):
         self.run(config, steps, until)
         return []
 
+    def find_first_account(self, config: Config, usernames: Sequence[str], until: Deadline) -> str:
+        return usernames[0]
+
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         if username == "nobody":
             raise NothingDone(FailedPrecondition("there is no such account"))
