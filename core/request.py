@@ -287,7 +287,7 @@ class Response(msgspec.Struct, frozen=True, kw_only=True):
     wrap_info: describes the wrapping token that replaces a wrapped response.
     login: requests a token, which `auth` then describes.
     login_at: the origin of a login that began in an earlier request (`LoginOrigin`). For system engines only.
-    resume: requests that the core run an approved request (`PendingRequest`). For system engines only.
+    resume: requests that the core run an approved request (`ApprovedRequest`). For system engines only.
     granted: an approved action (an encoded `PendingRequest`), for the node that will run it.
     refusal: an error to return after the handler's writes are committed, e.g. after counting a wrong code. The rest of
         the response is then ignored. The error is PermissionDenied, or FailedPrecondition if `status` is set.

@@ -227,6 +227,10 @@ class Call(msgspec.Struct, eq=False):
     """The results of the handler's expensive computations."""
     decisions: list[Decision] | None = None
     """While set, collects the policy decisions of the request and its subrequests."""
+    wrapping_token: AuthenticatedToken | None = None
+    """The token of the approved request that this one unwraps."""
+    confirm_codes: Callable[[Transaction], Awaitable[None]] | None = None
+    """Set once its MFA codes were found correct: the change to commit before an error reveals that."""
 
     def __repr__(self) -> str:
         return f"<Call {self.kind.name}>"
@@ -257,3 +261,5 @@ class Write:
     """A follower or worker has evaluated it again, because its authorization aged during an external call."""
     use_claim: bytes = b""
     """On a performance secondary, the marker with which the write reserved one use of its token."""
+    approval_claim: bytes = b""
+    """The same for the approval that it unwraps. Empty if an earlier attempt made the reservation."""

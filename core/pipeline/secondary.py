@@ -2,7 +2,7 @@
 
 The primary validates a write that changes shared records. This module covers the rest: a write that changes nothing in
 a stale copy, a write that rests on an unchecked listing or a rejection from a stale copy, and the use count of a
-token, which only this cluster stores.
+token and the approval of a request, which only this cluster stores.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from holdfast.core.tokens import AuthenticatedToken, global_store, store
 from holdfast.proto.errors import (
     Fatal,
     HoldfastError,
+    InvalidArgument,
     NotFound,
     OutcomeUnknown,
     PermissionDenied,
@@ -135,6 +136,58 @@ class SecondaryWrites:
         with contextlib.suppress(Unauthenticated, Unavailable, OutcomeUnknown):  # the use then counts as spent
             await self.committer.commit_change(write.call, release)
         write.call.committed = write.call.deadline.sent = False
+
+    async def claim_approval(self, write: Write, txn: Transaction) -> None:
+        """Reserve the approval that a write unwraps, before the primary commits it. Call `check_approval_unused` first.
+
+        The wrapping token is deleted only after that commit, which would not stop a concurrent or repeated unwrapping.
+        """
+        token = write.call.wrapping_token
+        if token is None or token.entry.pending_use or not has_shared_key(txn.savepoint().written):
+            return
+        await write.call.trail.decision()  # nothing is proposed before the request is audited
+        claim = _claim_of(write) or self.committer.runtime.random_bytes(_CLAIM_BYTES)
+        if await self._swap_claim(write, token, expected=b"", claim=claim):
+            write.approval_claim = claim
+        raise Reevaluate
+
+    async def release_approval(self, write: Write) -> None:
+        """Release the approval that a write reserved. The primary must certainly not have committed that write."""
+        token = write.call.wrapping_token
+        if token is None or not write.approval_claim:
+            return
+        with contextlib.suppress(Unavailable, OutcomeUnknown):  # the approval then counts as used
+            await self._swap_claim(write, token, expected=write.approval_claim, claim=b"")
+        write.call.deadline.sent = False
+
+    async def _swap_claim(self, write: Write, token: AuthenticatedToken, *, expected: bytes, claim: bytes) -> bool:
+        """Replace a token's reservation if it is the expected one, and return whether it was."""
+
+        async def swap(txn: Transaction) -> bool:
+            view = txn.view(tokens.tokens_prefix(token.scope))
+            entry = await store.entry_at(view, token.hash)
+            if entry is None or (entry.pending_use or b"") != expected:
+                return False
+            store.store(view, token, msgspec.structs.replace(entry, pending_use=claim or msgspec.UNSET))
+            return True
+
+        try:
+            return await self.committer.commit_change(write.call, swap)
+        finally:
+            write.call.committed = False
+
+
+def check_approval_unused(write: Write) -> None:
+    """Raise InvalidArgument if another request has reserved the approval that a write unwraps."""
+    token = write.call.wrapping_token
+    if token is None or not token.entry.pending_use:
+        return
+    if token.entry.pending_use != (write.approval_claim or _claim_of(write)):
+        raise InvalidArgument(
+            "the wrapping token was already used, by a request that is still running or whose outcome is unknown: check"
+            " whether the approved write took effect before you request it again",
+            field="token",
+        )
 
 
 def check_use_left(write: Write, token: AuthenticatedToken) -> None:

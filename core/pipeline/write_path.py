@@ -28,7 +28,7 @@ from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS, pass_fen
 from holdfast.core.pipeline.locks import KeyedLocks
 from holdfast.core.pipeline.logins import LoginAttempt, Logins
 from holdfast.core.pipeline.postprocess import Postprocessor
-from holdfast.core.pipeline.secondary import SecondaryWrites, check_use_left, count_use
+from holdfast.core.pipeline.secondary import SecondaryWrites, check_approval_unused, check_use_left, count_use
 from holdfast.core.pipeline.side_effects import SideEffectRunner
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.plugin import LoginDenied
@@ -126,13 +126,19 @@ class WritePath:
         call = write.call
         try:
             evaluated = await self._authorize_and_commit(write, begun)
-        except (Unavailable, OutcomeUnknown, Fatal):
+        except (OutcomeUnknown, Fatal):
             raise
         except HoldfastError as error:
+            await self._stages.secondary.release_approval(write)
+            if isinstance(error, Unavailable):
+                raise
             if call.trail.token is not None and call.trail.token.num_uses:
                 call.trail.decided(error)
                 await call.trail.decision()
                 await self._consume_use(write)
+            if call.confirm_codes is not None:
+                await self._committer.commit_change(call, call.confirm_codes)
+                call.committed = False
             if isinstance(error, LoginDenied):
                 origin = {"id": call.request.id, "remote_address": call.request.remote_address}
                 log.info("login_refused", method=error.details[LOGIN_METHOD], reason=error.why, **origin)
@@ -281,6 +287,7 @@ class WritePath:
             attribute_to_mount(error, admitted)
             await secondary.confirm_rejection(write, admitted, error)
             raise
+        check_approval_unused(write)
         if effective.route.mount is not None and effective.route.mount.unused and txn.writes:
             await mark_used(txn, ROOT, effective.route.mount_path)
         if primary is not None:
@@ -294,6 +301,8 @@ class WritePath:
             )
         if without_primary:
             await stages.deferral.defer(txn, effective, evaluated)
+        if primary is not None:
+            await secondary.claim_approval(write, txn)
         if admitted.token.entry.num_uses:
             if primary is not None:
                 await secondary.claim_use(write, txn, admitted.token)
@@ -331,11 +340,12 @@ class WritePath:
             return admitted, warning
         if result.resume is None:
             return admitted, result
-        approved = await self._stages.admission.resume(call, admitted.target.txn, result.resume)
+        call.wrapping_token = result.resume.wrapping_token
+        approved = await self._stages.admission.resume(call, admitted.target.txn, result.resume.request)
         if approved.stores:
             self._stages.check_disk_space()
         if approved.route.spec.action is not None:  # the action runs after this commit
-            return approved, Response(granted=msgspec.msgpack.encode(result.resume))
+            return approved, Response(granted=msgspec.msgpack.encode(result.resume.request))
         return approved, await run_handler(approved)
 
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -113,6 +113,13 @@ class PendingRequest(msgspec.Struct, frozen=True, kw_only=True):
         return f"<PendingRequest {self.operation} approvals={len(self.approvals)}>"
 
 
+class ApprovedRequest(NamedTuple):
+    """A request that is being unwrapped."""
+
+    request: PendingRequest
+    wrapping_token: AuthenticatedToken
+
+
 def decode_pending_request(waiting: bytes) -> PendingRequest:
     """Decode a stored pending request. Raises BadRecord."""
     return decode_record(waiting, PendingRequest, "a pending request's record")
@@ -136,7 +143,8 @@ async def load_pending_request(txn: Transaction, wrapped: Wrapped) -> PendingReq
             direct, inherited = await groups_of(directory, entity.groups)
             current = {name for group in (*direct, *inherited) for name in (group.id, group.name)}
             valid[entity.id] = msgspec.structs.replace(one, entity_id=entity.id, groups=one.groups & current)
-    return msgspec.structs.replace(waiting, approvals=tuple(valid.values()))
+    requester_id = waiting.entity_id if requester is None else requester.id
+    return msgspec.structs.replace(waiting, entity_id=requester_id, approvals=tuple(valid.values()))
 
 
 async def requester_token(

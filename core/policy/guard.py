@@ -92,12 +92,18 @@ async def enforce_conditions(
     waits_s = min((item.waits_s for item in conditions if item.factors), default=0)
     handler, action = admitted.route.spec.handler, admitted.route.spec.action
 
+    async def confirm_codes(other: Transaction) -> None:
+        identity = other.view(identity_prefix(token.scope))
+        for method, code in codes:
+            await factors.confirm_code(identity, admitted.context.caller.entity_id, method, code, admitted.context.now)
+
     async def serve(ctx: HandlerContext, view: StorageView) -> Response:
         assert token.identity is not None or not codes
         for method, code in codes:
             identity = txn.view(identity_prefix(token.scope))
             if not await factors.verify_code(identity, ctx.caller.entity_id, method, code, ctx.now):
                 return Response(refusal=WRONG_CODE_MESSAGE)
+            call.confirm_codes = confirm_codes
         if not approvals:
             return await handler(ctx, view)
         pending = await defer(

@@ -57,7 +57,7 @@ class TokenEntry(msgspec.Struct, frozen=True, kw_only=True):
     max_ttl_s: int = 0
     format: int = FORMAT
     pending_use: bytes | msgspec.UnsetType = msgspec.UNSET
-    """Identifies the request that holds one of `num_uses` while the primary cluster commits its write."""
+    """Identifies the request that holds one of `num_uses`, or an approval, while the primary commits its write."""
     generation: int | msgspec.UnsetType = msgspec.UNSET
     """The number of revocations by prefix that preceded the token (`revoked_prefixes.py`); unset for none."""
     initial_uses: int | msgspec.UnsetType = msgspec.UNSET

@@ -8,7 +8,7 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.times import rfc3339
-from holdfast.core.policy.approvals import load_pending_request
+from holdfast.core.policy.approvals import ApprovedRequest, load_pending_request
 from holdfast.core.tokens import AuthenticatedToken, by_accessor, by_token, tokens_prefix
 from holdfast.core.wrapping import store
 from holdfast.core.wrapping.store import Wrapped, wrapping_prefix
@@ -83,7 +83,7 @@ async def _unwrap(ctx: HandlerContext, tree: StorageView) -> Response:
             " (sys/control-group/authorize)"
         )
     await store.consume(txn, token)
-    return Response(resume=waiting) if wrapped.waiting else await store.decode_response(wrapped)
+    return Response(resume=ApprovedRequest(waiting, token)) if wrapped.waiting else await store.decode_response(wrapped)
 
 
 async def _rewrap(ctx: HandlerContext, tree: StorageView) -> Response:

@@ -34,4 +34,18 @@ CORRECTIONS = (
         reason="security",
         check="your clients and scripts",
     ),
+    Correction(
+        area="approvals on a performance secondary",
+        change="An approved write runs once. Unwrapping it with an unknown outcome uses up the approval",
+        action="After HTTP 504, check whether the write took effect",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="`mfa_methods` during an outage",
+        change="While wrong codes cannot be counted, a correct code gets HTTP 503 too, not the request's own error",
+        action="",
+        reason="security",
+        check="your clients and scripts",
+    ),
 )

@@ -106,6 +106,13 @@ async def verify_code(view: StorageView, entity_id: str, method: Method, code: s
     return True
 
 
+async def confirm_code(view: StorageView, entity_id: str, method: Method, code: str, now: datetime) -> None:
+    """Verify a code without using it up. The view then commits only if a wrong code could have been counted too."""
+    factor = await load(view, entity_id, method.id)
+    if await verify_code(view, entity_id, method, code, now) and factor is not None:
+        put(view, entity_id, method.id, factor)
+
+
 def _digits(code: str) -> str:
     """Normalize a typed code: remove separators and convert non-ASCII digits."""
     return "".join(

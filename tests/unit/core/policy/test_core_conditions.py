@@ -175,6 +175,17 @@ async def test_merged_entity_cannot_self_approve() -> None:
     assert await them.approve("cid", waiting["accessor"])
 
 
+async def test_pending_request_is_listed_for_a_merged_requester() -> None:
+    them = await people()
+    await them.policy("ada", rule(control_group()) + rule("", "sys/control-group/*"))
+    waiting = await them.waiting("ada", "read", "secret/data/db")
+    target = (await them.node.ask("update", "identity/entity", {"name": "target"}))["id"]
+    merge = {"from_entity_ids": [them.entities["ada"]], "to_entity_id": target}
+    await them.node.ask("update", "identity/entity/merge", merge)
+    listed = await them.node.ask("list", "sys/control-group/pending", token=them.tokens["ada"])
+    assert list(listed["keys"]) == [waiting["accessor"]]
+
+
 async def test_merged_approvers_count_once() -> None:
     them = await people()
     await them.policy("ada", rule(control_group(2)))
