@@ -17,6 +17,7 @@ from holdfast.core.plugin import records
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.plugin.usage import Measure
 from holdfast.engines.aws.engine import AwsEngine
+from holdfast.engines.aws.obligations import OBLIGATIONS, rotation_name, rotation_obligation
 from holdfast.engines.aws.records import RootConfig as AwsRoot
 from holdfast.engines.aws.records import StaticRole as AwsRole
 from holdfast.engines.database.engine import DatabaseEngine
@@ -170,7 +171,10 @@ async def test_an_unfinished_root_rotation_is_counted(
     assert (await rig.usage()).reported[Measure.FAILING_ROTATIONS, engine.type] == 0
     txn, view = await rig.open_mount("m/")
     record = f"config/{(await view.list('config', limit=1))[0]}"
-    records.save(view, record, msgspec.structs.replace(await records.find(view, record, kind), **{unfinished: "x"}))
+    root = msgspec.structs.replace(await records.find(view, record, kind), **{unfinished: "x"})
+    records.save(view, record, root)
+    if engine is AwsEngine:  # its rotation stores both in one write
+        await OBLIGATIONS.save(view, rotation_name(root), rotation_obligation(root, node.time))
     await rig.commit(txn)
     assert (await rig.usage()).reported[Measure.FAILING_ROTATIONS, engine.type] == 1
 
