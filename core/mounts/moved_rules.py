@@ -70,14 +70,54 @@ async def copy_rules_for_versioning(ctx: HandlerContext, txn: Transaction, mount
                 )
             if may_write:
                 warnings.append(f"the network rule {name} was copied to the version 2 paths, and remains in place")
-        if rules == stored.rules:
-            continue
-        if not may_write:
+        lifted, tightened = _compare_versions(stored.rules, rules, mount)
+        if not may_write and (lifted or rules != stored.rules):
             raise FailedPrecondition(
                 "versioning would lift a network rule of a parent namespace: ask its administrator to enable it"
             )
-        txn.put(guard.rules_path(scope), replace(stored, rules=rules).encode())
-    return warnings
+        if lifted:
+            strict, wide = min(lifted, key=lambda pair: (pair[1] not in stored.rules, pair))
+            raise FailedPrecondition(
+                f"with versioning, the network rule {wide} would cover other paths and lift the rule {strict} there:"
+                f" delete {wide}, enable versioning, and write it again with version 2 paths"
+            )
+        warnings += [
+            f"the network rule {name if may_write else 'of a parent namespace'} now denies addresses that could use"
+            " some secrets before: allow them with rules on the version 2 paths, such as data/NAME"
+            for name in sorted(tightened)
+        ]
+        if rules != stored.rules:
+            txn.put(guard.rules_path(scope), replace(stored, rules=rules).encode())
+    return list(dict.fromkeys(warnings))
+
+
+def _compare_versions(
+    before: Mapping[str, NetworkRule], after: Mapping[str, NetworkRule], mount: str
+) -> tuple[set[tuple[str, str]], set[str]]:
+    """Return the rules that versioning lifts, each with the rule that overrides it, and the rules that deny more."""
+    old_rules = Rules((name, rule) for name, rule in before.items() if rule.allowed is not None)
+    new_rules = Rules((name, rule) for name, rule in after.items() if rule.allowed is not None)
+    # The deciding rule changes only at a rule's path, which version 2 reads as a route and a secret.
+    inner = {rule.path.removeprefix(mount) for rule in before.values() if rule.path.startswith(mount)}
+    secrets = {"", *inner, *(path.partition("/")[2] for path in inner)}
+    on_secrets = {
+        (old_rules.deciding(mount + secret), new_rules.deciding(f"{mount}{route}/{secret}"))
+        for secret in secrets
+        for route in SECRET_ROUTES
+    }
+    on_mount = {(old_rules.deciding(mount), new_rules.deciding(mount + route)) for route in MOUNT_ROUTES}
+    lifted = {
+        (old[0], new[0])
+        for old, new in on_secrets | on_mount
+        if old and new and not _names_kv_object(old[1].path, mount) and not _allows_no_more(new[1], old[1])
+    }
+    tightened = {new[0] for old, new in on_secrets if new and not (old and _allows_no_more(old[1], new[1]))}
+    return lifted, tightened
+
+
+def _names_kv_object(path: str, mount: str) -> bool:
+    """Return whether KV version 2 applies a rule to secrets by name, in addition to the rule on their route."""
+    return path.startswith(mount) and path.removesuffix("*") != mount and not _names_kv_route(path, mount)
 
 
 def _names_kv_route(path: str, mount: str) -> bool:

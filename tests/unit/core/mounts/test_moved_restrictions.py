@@ -147,3 +147,38 @@ async def test_tenant_cannot_lift_a_parents_rule_when_versioning_is_enabled() ->
     token = (await node.auth("team/auth/token/create", {"policies": "admin"}))["client_token"]
     with pytest.raises(FailedPrecondition, match="parent namespace"):
         await node.ask("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}}, token=token)
+
+
+async def enable_versioning(rules: dict[str, str]) -> str:
+    node = await node_with_rules(rules)
+    await node.ask("update", "team/sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    response = await node.respond("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}})
+    return " ".join(response.warnings)
+
+
+@pytest.mark.parametrize(
+    ("strict", "wide"),
+    [
+        ("old", "old/data"),
+        ("old/*", "old/d*"),
+        ("o*", "old/data/db"),
+        ("old", "old/config"),
+        ("old/config", "old/data/config"),
+        ("old/config", "old/data/config/db"),
+    ],
+)
+async def test_versioning_cannot_extend_an_exception_to_other_paths(strict: str, wide: str) -> None:
+    with pytest.raises(FailedPrecondition, match=r"r1 .* r0"):
+        await enable_versioning({strict: OFFICE_ONLY, wide: COMPANY})
+
+
+@pytest.mark.parametrize(
+    ("rules", "warns"),
+    [
+        ({"old": OFFICE_ONLY, "old/app": COMPANY}, True),
+        ({"old/data": OFFICE_ONLY}, True),
+        ({"old": COMPANY, "old/app": OFFICE_ONLY, "old/config": OFFICE_ONLY}, False),
+    ],
+)
+async def test_versioning_warns_if_it_cuts_clients_off(rules: dict[str, str], warns: bool) -> None:
+    assert ("r0 now denies" in await enable_versioning(rules)) == warns
