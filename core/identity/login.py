@@ -96,13 +96,16 @@ async def entities_of_aliases(directory: Directory, mount_accessor: str, names: 
     return [entity for name in names if (entity := await directory.entity_of_alias(mount_accessor, name)) is not None]
 
 
-async def refresh_groups(view: StorageView, entity_id: str, mount_accessor: str, groups: Sequence[str]) -> None:
-    """Set an entity's membership in a mount's external groups, as at a token renewal."""
-    _check_group_count(groups)
+async def refresh_groups(view: StorageView, entity_id: str, mount_accessor: str, groups: Sequence[str] | None) -> None:
+    """Set an entity's membership in a mount's external groups, as at a token renewal.
+
+    groups: None if the auth method reports none at a renewal. The entity then leaves only the groups without an alias.
+    """
+    _check_group_count(groups or ())
     directory = Directory(view)
     existing = await directory.moved(entity_id)
     if existing is not None:
-        names = await directory.imported_spellings("group", mount_accessor, groups)
+        names = groups and await directory.imported_spellings("group", mount_accessor, groups)
         entity = await _with_external_groups(directory, existing, mount_accessor, names)
         if entity != existing:
             await directory.put_entity(entity, existing)
@@ -127,14 +130,17 @@ def _with_updated_alias(entity: Entity, accessor: str, name: str, metadata: dict
     return msgspec.structs.replace(entity, aliases=aliases)
 
 
-async def _with_external_groups(directory: Directory, entity: Entity, accessor: str, names: Sequence[str]) -> Entity:
-    login_groups = [group.id for group in await directory.groups_of_aliases(accessor, names)]
+async def _with_external_groups(
+    directory: Directory, entity: Entity, accessor: str, names: Sequence[str] | None
+) -> Entity:
+    login_groups = [group.id for group in await directory.groups_of_aliases(accessor, names or ())]
     present = [group for group in [await directory.group(id_) for id_ in entity.groups] if group is not None]
     # No mount can report a group that lost its alias, so a login to any mount ends that membership.
     replaced = [
         group.id
         for group in present
-        if group.type is GroupType.EXTERNAL and (group.alias is None or group.alias.mount_accessor == accessor)
+        if group.type is GroupType.EXTERNAL
+        and (group.alias is None or (names is not None and group.alias.mount_accessor == accessor))
     ]
     current, wanted = set(entity.groups), set(login_groups)
     return await with_groups(

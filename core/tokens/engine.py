@@ -95,7 +95,7 @@ async def apply_auth_method_limits(
         changed = set() if mount.type in _VAULT_IGNORES_POLICY_CHANGES else changed - {DEFAULT_POLICY}
     if changed:
         raise FailedPrecondition("the policies for this login have changed since the token was issued: log in again")
-    if login.groups is not None and entry.entity_id:
+    if entry.entity_id:
         await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
     if ctx.vault_mode:
         unlimited = msgspec.structs.replace(login, explicit_max_ttl_s=0)  # the token has its own

@@ -20,7 +20,7 @@ def find_groups_without_alias(survey: Survey) -> Findings:
 CORRECTIONS = (
     Correction(
         area="external groups without an alias",
-        change="A member leaves such a group at its next login, instead of keeping the group's policies",
+        change="A member leaves such a group at its next login or renewal, instead of keeping the group's policies",
         action="Give the group an alias if its members should stay, and otherwise delete it",
         reason="security",
         check=find_groups_without_alias,

@@ -10,6 +10,7 @@ import pytest
 from support.core_node import CoreNode
 from support.local_consensus import LocalConsensus
 
+from holdfast.auth.userpass import UserpassMethod
 from holdfast.core import tokens
 from holdfast.core.identity import entity_of_login, refresh_groups
 from holdfast.core.identity.directory import Directory as IdentityStore
@@ -685,3 +686,22 @@ async def test_members_leave_an_external_group_that_lost_its_alias(change: str, 
         await refresh_groups(txn.view(ROOT.shared("identity")), entity, accessor, ["ops"])
         await node.consensus.propose(txn.batch(), timeout_s=1)
     assert (await node.ask("read", "auth/token/lookup-self", token=token))["identity_policies"] == ["staff"]
+
+
+async def test_renewal_that_reports_no_groups_ends_only_memberships_without_an_alias() -> None:
+    identity = Identity(await CoreNode(methods=[UserpassMethod()]).bootstrap())
+    node = identity.node
+    await node.ask("update", "sys/auth/userpass", {"type": "userpass"})
+    password = {"password": "correct horse battery"}
+    await node.ask("update", "auth/userpass/users/ann", password)
+    auth = await node.auth("auth/userpass/login/ann", password, token="")
+    accessor = (await node.ask("read", "sys/auth"))["userpass/"]["accessor"]
+    kept = await identity("update", "group-alias", {"name": "dev", "mount_accessor": accessor})
+    lost = await identity("update", "group-alias", {"name": "ops", "mount_accessor": accessor})
+    txn = Transaction(node.consensus, node.barrier)
+    await refresh_groups(txn.view(ROOT.shared("identity")), auth["entity_id"], accessor, ["dev", "ops"])
+    await node.consensus.propose(txn.batch(), timeout_s=1)
+
+    await identity("delete", f"group-alias/id/{lost['id']}")
+    await node.auth("auth/token/renew-self", {}, token=auth["client_token"])
+    assert (await identity("read", f"entity/id/{auth['entity_id']}"))["group_ids"] == [kept["canonical_id"]]
