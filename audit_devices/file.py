@@ -29,9 +29,11 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+import structlog
+
 from holdfast.audit_devices.common.destinations import STDOUT, UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.discarding import DiscardingSink
-from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, is_audit_log
+from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, first_entry_time, is_audit_log
 from holdfast.common.clock import elapsed_s
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter, is_discard
@@ -55,6 +57,14 @@ half a second.
 
 _WAITING_MAX = 2048
 """The limit of the writer's queue. While a disk hangs, the entries of abandoned requests stay queued."""
+
+_ROTATION_RETRY_S = 60.0
+"""The delay before a failed rotation is tried, and logged, again."""
+
+_ANY_ROTATED = r"[.-][0-9][0-9_-]*(\.[a-z0-9]+)?"
+"""The suffix of a file that the device or another program has rotated, and perhaps compressed."""
+
+log = structlog.stdlib.get_logger(__name__)
 
 _OPTIONS: Mapping[str, Field] = {
     "file_path": Text(
@@ -216,6 +226,7 @@ class _FileSink:
         self._descriptor = -1
         self._size = self._written_back = 0
         self._began_s = 0.0
+        self._retry_rotation_s = 0.0
         self._closed = False
 
     def open(self) -> None:
@@ -332,23 +343,36 @@ class _FileSink:
             self._open_file()
 
     def _due(self) -> bool:
+        if self._retry_rotation_s and elapsed_s() < self._retry_rotation_s:
+            return False
         settings = self._settings
         old = settings.rotate_s and elapsed_s() - self._began_s >= settings.rotate_s
         return self._size > 0 and bool(old or (settings.rotate_bytes and self._size >= settings.rotate_bytes))
 
     def _rotate(self) -> None:
-        """Rename the file with the next sequence number, and continue in a new file."""
+        """Rename the file with the next sequence number, and continue in a new file.
+
+        A file that cannot be renamed keeps growing. Failing its entries would stop every node that has the same setup.
+        """
         path = self._settings.path
-        rotated = self._rotated()
-        number = int(rotated[-1].name[len(path.name) + 1 :]) + 1 if rotated else 1
-        os.rename(path, path.with_name(f"{path.name}.{number:08d}"))
+        try:
+            rotated = self._rotated()
+            number = int(rotated[-1].name[len(path.name) + 1 :]) + 1 if rotated else 1
+            os.rename(path, path.with_name(f"{path.name}.{number:08d}"))
+        except OSError as error:
+            self._retry_rotation_s = elapsed_s() + _ROTATION_RETRY_S
+            _log_rotation_failure(path, error)
+            return
         os.close(self._descriptor)
         self._descriptor = -1
         self._open_file(go_on=False)
         if self._settings.files_max:
             for old in self._rotated()[: -self._settings.files_max]:
-                if self._is_own_log(old):
-                    old.unlink(missing_ok=True)
+                try:
+                    if self._is_own_log(old):
+                        old.unlink(missing_ok=True)
+                except OSError as error:
+                    _log_rotation_failure(old, error)
 
     def _is_own_log(self, path: Path) -> bool:
         """Return whether a file with the name of a rotated file is one, and not, for example, a dated backup."""
@@ -384,10 +408,11 @@ class _FileSink:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
             if go_on and not self._chain.worker:  # each worker process starts a named chain
                 self._resume_after(descriptor, size)
+            began = first_entry_time(descriptor) or status.st_mtime
         except BaseException:
             os.close(descriptor)
             raise
-        age_s = max(0.0, time.time() - status.st_mtime) if size else 0.0  # noqa: TID251  (a file's age)
+        age_s = max(0.0, time.time() - began) if size else 0.0  # noqa: TID251  (a file's age)
         self._began_s = elapsed_s() - age_s
         self._descriptor = descriptor
         self._size = size
@@ -396,11 +421,24 @@ class _FileSink:
     def _resume_after(self, descriptor: int, size: int) -> None:
         if size:
             self._chain.resume(_last_line(descriptor, size))
-        elif (rotated := self._rotated()) and self._is_own_log(rotated[-1]):
-            with rotated[-1].open("rb") as file:
+        elif not self._chain.seq and (previous := self._previous_file()) and self._is_own_log(previous):
+            with previous.open("rb") as file:
                 end = _whole_lines(file.fileno(), os.fstat(file.fileno()).st_size)
                 if end:
                     self._chain.resume(_last_line(file.fileno(), end))
+
+    def _previous_file(self) -> Path | None:
+        """Return the rotated file that was written last, whether this device or another program renamed it."""
+        path = self._settings.path
+        pattern = re.compile(re.escape(path.name) + _ANY_ROTATED)
+        superseded = set(self._rotated()[:-1])
+        candidates: list[tuple[int, Path]] = []
+        for file in path.parent.iterdir():
+            if pattern.fullmatch(file.name) and file not in superseded:
+                with contextlib.suppress(FileNotFoundError):
+                    if (status := file.lstat()).st_size:
+                        candidates.append((status.st_mtime_ns, file))
+        return max(candidates)[1] if candidates else None
 
 
 class _StdoutSink(_FileSink):
@@ -459,6 +497,15 @@ class _PipeSink(_FileSink):
         self._chain.start_new_chain()
         os.close(self._descriptor)
         self._descriptor = -1
+
+
+def _log_rotation_failure(path: Path, error: OSError) -> None:
+    log.error(
+        "audit_file_not_rotated",
+        file=str(path),
+        error=error.strerror,
+        advice="let the node's user rename and delete files in this directory, or the log will fill the disk",
+    )
 
 
 def _open_locked(settings: _Settings, destinations: Destinations) -> int:

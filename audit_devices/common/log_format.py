@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from datetime import datetime
 
 LINE_BYTES_MAX = 16 * 1024 * 1024
 """The longest line that is read from a log file, in bytes."""
@@ -25,6 +26,15 @@ def is_audit_log(descriptor: int) -> bool:
     beginning, it ends with an entry that the node has written since.
     """
     return _begins_as_log(descriptor) or _ends_with_own_entry(descriptor)
+
+
+def first_entry_time(descriptor: int) -> float | None:
+    """Return the Unix time of a log's first entry, or None if the log does not begin with one. Raises OSError."""
+    match = re.match(rb'\{"time":"([^"]+)"', os.pread(descriptor, _PROBE_BYTES, 0))
+    try:
+        return datetime.fromisoformat(match[1].decode()).timestamp() if match else None
+    except ValueError:
+        return None
 
 
 def _ends_with_own_entry(descriptor: int) -> bool:

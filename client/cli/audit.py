@@ -151,7 +151,7 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
     verifies the MAC of the last line, which authenticates the whole chain. Lines truncated from the end and files
     omitted before the first one cannot be detected. Lines from the syslog, socket and http devices carry a chain ID; a
     new chain starts each time a node opens the device. If the node has worker processes, pass their files too: a
-    missing or truncated worker's chain is an error.
+    missing or truncated worker's chain is an error, unless it is older than all of that worker's lines.
 
     \b
     Examples:
@@ -211,6 +211,8 @@ def _format_result(chain: Chains, *, offline: bool) -> str:
             text += f"; 1 to {seen.first - 1} are not in these files"
         if name in chain.worker_chains and chain.worker_chains[name] is None:
             text += "; its length is not recorded, because the worker is running or was killed"
+    for name in chain.earlier_chains:
+        text += f"\n  {name}: not verified, because it ended before these files begin"
     if chain.named:
         text += "\n"
     if offline:

@@ -24,7 +24,8 @@ DISORDER_MAX = 4096
 _FIRST = "0" * 64
 _MAC = b',"mac":"'
 _NAMED = b'"chain":{"id":'
-_WORKER_EVENTS = ("worker_chain_started", "worker_chain_ended")
+_WORKER_STARTED = "worker_chain_started"
+_WORKER_EVENTS = (_WORKER_STARTED, "worker_chain_ended")
 
 
 class Line(NamedTuple):
@@ -66,6 +67,7 @@ class Chains:
     skipped: the number of other lines, which `mixed` allows.
     first_seq, seq: the first and last sequence numbers of the unnamed chain.
     worker_chains: the recorded length of each worker's chain, by ID; None if the worker is running or was killed.
+    earlier_chains: the IDs of the workers' chains that ended before the given files begin.
     """
 
     def __init__(self, *, mixed: bool = False) -> None:
@@ -76,6 +78,9 @@ class Chains:
         self.problems: list[str] = []
         self.signed_checkpoints: list[tuple[str, str, str]] = []
         self.worker_chains: dict[str, int | None] = {}
+        self.earlier_chains: list[str] = []
+        self._in_own_files: set[str] = set()
+        self._started: set[str] = set()
         self._mixed = mixed
         self._prev = ""
         self._last: Line | None = None
@@ -89,6 +94,8 @@ class Chains:
     @property
     def complete_from_start(self) -> bool:
         """Whether the first line of every chain was read."""
+        if self.earlier_chains:
+            return False
         unnamed = [self.first_seq] if self.first_seq or not self._named else []
         return all(first == 1 for first in [*unnamed, *(run.seen.first for run in self._named.values())])
 
@@ -104,7 +111,9 @@ class Chains:
         for run in self._named.values():
             run.finish(self.problems, self.signed_checkpoints)
         for name, length in self.worker_chains.items():
-            if name not in self._named:
+            if name not in self._named and self._precedes_files(name):
+                self.earlier_chains.append(name)
+            elif name not in self._named:
                 self.problems.append(
                     f"{name}: the node recorded this worker's chain, but none of its lines is in these files: include"
                     " the workers' files, such as audit.worker-1.log for audit.log"
@@ -114,11 +123,27 @@ class Chains:
                     f"{name}: the node recorded {length} lines, but this worker's chain ends at {last}"
                 )
 
+    def _precedes_files(self, name: str) -> bool:
+        """Return whether rotation explains why a worker's chain is absent.
+
+        A worker's files are rotated separately, so the node's files can reach further back. A receiver stores the chain
+        together with the event of its start.
+        """
+        if name not in self._in_own_files:
+            return name not in self._started
+        writer, opened = _split_chain_id(name)
+        retained = [time for other, time in map(_split_chain_id, self._named) if other == writer]
+        return bool(retained) and opened < min(retained)
+
     def _note_worker_event(self, entry: dict[str, Any]) -> None:
         """Remember the start or the end of a worker's chain."""
         data = entry.get("data")
         if isinstance(data, dict) and self.worker_chains.get(name := str(data.get("chain"))) is None:
             self.worker_chains[name] = data.get("lines")
+            if entry["event"] == _WORKER_STARTED:
+                self._started.add(name)
+            if "id" not in entry["chain"]:
+                self._in_own_files.add(name)
 
     def _line(self, text: bytes, where: str) -> None:
         ends = text.endswith(b"\n")
@@ -215,6 +240,15 @@ class _NamedChain:
             problems.append(_describe_gap(line.where, line.seq, self.seen.last))
             signed_checkpoints.append(self._last.claim)
         self.seen.last, self._last = line.seq - 1, None
+
+
+def _split_chain_id(name: str) -> tuple[str, str]:
+    """Return the writer and time of NODE/DEVICE/TIME/WORKER. A re-enabled device has a new ID and its old files."""
+    match name.split("/"):
+        case [node, _, time, worker]:
+            return f"{node}/{worker}", time
+        case _:
+            return name, ""
 
 
 def _describe_gap(where: str, seq: int, last: int) -> str:

@@ -8,16 +8,18 @@ when that part of the file was written. A request's line can be written much lat
 from __future__ import annotations
 
 import contextlib
+import heapq
 import os
 import re
 import stat
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from time import monotonic
 
 from holdfast.core.audit_search.lines import MALFORMED, Line, parse_line
-from holdfast.core.audit_search.messages import Gap, GapReason
+from holdfast.core.audit_search.messages import Gap, GapReason, format_time
 
 CHUNK_BYTES = 512 * 1024
 """How much is read at a time. A chunk fits the processor's cache, so searching it does not read memory again."""
@@ -31,12 +33,15 @@ _LINE_BYTES_MAX = 32 * 1024 * 1024
 _ROTATED = r"[.-][0-9][0-9_-]*"
 """The suffix of a rotated file: the device's number, or the number or date that logrotate appends."""
 
+_COMPRESSED = r"\.(?:gz|bz2|xz|zst|lz4|zip)"
+
 _OWN_SUFFIX = re.compile(r"\.[0-9]{8,18}")
 
 
 def list_writers(file: Path) -> list[Path]:
     """Return the current file of each writer: the node's own file, then those of its workers. Raises OSError."""
-    pattern = re.compile(rf"({re.escape(file.stem)}\.worker-[0-9]+{re.escape(file.suffix)})(?:{_ROTATED})?")
+    current = rf"{re.escape(file.stem)}\.worker-[0-9]+{re.escape(file.suffix)}"
+    pattern = re.compile(f"({current})(?:{_ROTATED})?(?:{_COMPRESSED})?")
     names = {match[1] for entry in file.parent.iterdir() if (match := pattern.fullmatch(entry.name))}
     return [file, *map(file.with_name, sorted(names))]
 
@@ -144,6 +149,8 @@ class WriterLog:
         except OSError as error:
             self._add_unreadable(path, error, start, end)
         self._select_parts([path, *self._list_rotated(path)], is_worker=is_worker, deadline=deadline)
+        if is_worker and not self.gaps:
+            self._report_compressed(path)
 
     def close(self) -> None:
         """Close the current file."""
@@ -165,14 +172,17 @@ class WriterLog:
     def _list_rotated(self, path: Path) -> list[Path]:
         """Return the rotated files that are older than the open current file, newest first."""
         pattern = re.compile(re.escape(path.name) + f"({_ROTATED})")
-        files: list[tuple[tuple[bool, int], Path, int]] = []
+        numbered: list[tuple[int, Path, int]] = []
+        others: list[tuple[int, Path, int]] = []
         for file in path.parent.iterdir():
             if match := pattern.fullmatch(file.name):
                 with contextlib.suppress(FileNotFoundError):
                     status = file.lstat()
-                    is_own = bool(_OWN_SUFFIX.fullmatch(match[1]))
-                    files.append(((is_own, int(match[1][1:]) if is_own else status.st_mtime_ns), file, status.st_ino))
-        files.sort(reverse=True)
+                    group = numbered if _OWN_SUFFIX.fullmatch(match[1]) else others
+                    group.append((status.st_mtime_ns, file, status.st_ino))
+        numbered.sort(key=lambda item: int(item[1].suffix[1:]), reverse=True)
+        others.sort(reverse=True)
+        files = list(heapq.merge(numbered, others, reverse=True))
         inodes = [inode for _, _, inode in files]
         if self._current is not None and self._current.inode in inodes:
             del files[: inodes.index(self._current.inode) + 1]
@@ -202,12 +212,24 @@ class WriterLog:
         if newer is None:
             if not is_worker:
                 self._add_missing(self._start, self._end, f"{paths[0].name} is missing or has no audit entries")
-        elif newer.chain.seq != 1:
+        elif newer.chain.seq != 1 or (is_worker and _had_predecessor(paths[-1])):
             self._add_missing(self._start, newer.time, f"the older files of {paths[0].name} were deleted or compressed")
         elif not is_worker and newer.event != "audit_device_test":  # a device's first line on the nodes of that time
             self._add_missing(
                 self._start, newer.time, "the log starts later: the node was not running, or its older files were lost"
             )
+
+    def _report_compressed(self, path: Path) -> None:
+        """Report a worker's compressed files. No line refers to them if the worker has been idle or has restarted."""
+        pattern = re.compile(f"{re.escape(path.name)}(?:{_ROTATED})?{_COMPRESSED}")
+        written_s = 0.0
+        for file in path.parent.iterdir():
+            if pattern.fullmatch(file.name) and not file.with_suffix("").exists():
+                with contextlib.suppress(FileNotFoundError):
+                    written_s = max(written_s, file.lstat().st_mtime)
+        end = format_time(datetime.fromtimestamp(written_s + 1, UTC))  # some programs keep only whole seconds
+        if written_s and end > self._start:
+            self._add_missing(self._start, end, f"the older files of {path.name} were compressed")
 
     @contextlib.contextmanager
     def _open(self, path: Path, inode: int | None) -> Iterator[LogFile]:
@@ -226,6 +248,11 @@ class WriterLog:
     def _add_unreadable(self, path: Path, error: OSError, start: str, end: str) -> None:
         message = f"cannot read {path.name}: {error.strerror or error}"
         self.gaps.append(Gap(start=start, end=end, reason=GapReason.UNREADABLE, message=message))
+
+
+def _had_predecessor(path: Path) -> bool:
+    """Return whether the device rotated another file before this one. Unlike a date, its number begins with 0."""
+    return re.fullmatch(r"\.0[0-9]{7}", path.suffix) is not None and int(path.suffix[1:]) > 1
 
 
 def _parse_or_none(text: bytes) -> Line | None:

@@ -1,0 +1,24 @@
+"""Corrections of audit log rotation."""
+
+from __future__ import annotations
+
+from holdfast.client.upgrade.corrections.declaration import Correction
+
+CORRECTIONS = (
+    Correction(
+        area="audit file rotation",
+        change="A file that cannot be renamed keeps growing instead of failing requests. `rotate_duration` counts from"
+        " the file's first entry, also after a restart",
+        action="Watch the node's log for `audit_file_not_rotated`",
+        reason="safety",
+        check="your audit directories",
+    ),
+    Correction(
+        area="rotated audit files of workers",
+        change="`audit verify` accepts the absence of chains from before a worker's oldest file. A search reports a"
+        " worker's compressed or expired files as a gap",
+        action="To require the whole history, check `complete_from_start`",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+)

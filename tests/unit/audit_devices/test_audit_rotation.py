@@ -1,0 +1,136 @@
+"""Rotated audit files stay writable, verifiable and searchable across restarts."""
+
+import errno
+import gzip
+import os
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from holdfast.audit_devices.file import FileDevice
+from holdfast.client.cli.audit_chain import Chains
+from holdfast.core.audit import AuditEntry
+from holdfast.core.audit.worker_chains import ENDED, STARTED
+from holdfast.core.audit_search import scanner
+from holdfast.core.audit_search.messages import Filter, GapReason, Query, Result, ScanJob, shift
+from holdfast.core.plugin.audit_device import Chain, chain_mac
+
+MAC = chain_mac(b"k" * 32)
+START = "2020-01-01T00:00:00.000000000Z"
+
+
+@pytest.fixture
+def log(tmp_path: Path) -> Path:
+    return tmp_path / "audit.log"
+
+
+def event(name: str = "audit_device_test", **data: Any) -> bytes:
+    return AuditEntry(type="event", time=shift(START, 1), operation=name, data=data).encode()
+
+
+def worker_chain(run: int, worker: int = 1) -> Chain:
+    chain = Chain(MAC, f"node-1/device/{shift(START, run)}/worker-{worker}", worker=worker)
+    chain.name_lines()
+    return chain
+
+
+async def run_device(log: Path, *entries: bytes, chain: Chain | None = None, **options: str) -> None:
+    sink = await FileDevice().open({"file_path": str(log), **options}, chain or Chain(MAC), node_id="node-1")
+    try:
+        for entry in entries or [event()]:
+            await sink.write(entry)
+    finally:
+        await sink.close()
+
+
+def worker_files(log: Path) -> list[Path]:
+    return sorted(log.parent.glob("*.worker-*"))
+
+
+def verify(*files: Path) -> Chains:
+    chains = Chains()
+    for file in files:
+        chains.read(file)
+    chains.finish()
+    return chains
+
+
+def search(log: Path) -> Result:
+    query = Query(filter=Filter(type="any"), start=START, end=shift(START, 60), interval_s=60)
+    return scanner.scan(ScanJob(file=str(log), query=query, deadline=1e12))
+
+
+@pytest.mark.parametrize("call", ["rename", "unlink"])
+async def test_failed_rotation_fails_no_entry(log: Path, monkeypatch: pytest.MonkeyPatch, call: str) -> None:
+    def deny(*_: object) -> None:
+        raise PermissionError(errno.EACCES, "Permission denied")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(os, call, deny)  # file permissions do not restrict root
+        await run_device(log, *[event()] * 30, rotate_bytes="1KiB", rotate_max_files="1")
+    result = search(log)
+    assert (result.total, result.gaps) == (30, [])
+
+
+async def test_restart_does_not_reset_the_age_of_a_file(log: Path) -> None:
+    for _ in range(2):
+        await run_device(log, rotate_duration="24h")
+    assert verify(log).first_seq == 2
+
+
+@pytest.mark.parametrize("suffixes", [(".2", ".1"), ("-20200101", "-20200102"), (".00000001", ".1", ".00000002")])
+async def test_chain_continues_after_rotation_of_a_stopped_node(log: Path, suffixes: tuple[str, ...]) -> None:
+    rotated = [log.with_name(log.name + suffix) for suffix in suffixes]
+    for second, file in enumerate(rotated):
+        await run_device(log)
+        os.utime(log.rename(file), (second, second))
+    await run_device(log)
+    assert verify(*rotated, log).problems == []
+    assert search(log).gaps == []
+
+
+@pytest.mark.parametrize(
+    ("retained", "problems"), [((0, 1, 2), 0), ((1, 2), 0), ((2,), 0), ((0, 2), 1), ((1,), 1), ((), 3)]
+)
+async def test_only_the_oldest_chains_of_a_worker_may_be_absent(
+    log: Path, retained: tuple[int, ...], problems: int
+) -> None:
+    await run_device(log, *(event(STARTED, chain=worker_chain(run).id) for run in range(3)))
+    await run_device(log, chain=worker_chain(9, worker=2))
+    for run in retained:
+        await run_device(log, chain=worker_chain(run))
+    chains = verify(log, *worker_files(log))
+    assert len(chains.problems) == problems
+    if not problems:
+        assert chains.complete_from_start == (0 in retained)
+
+
+@pytest.mark.parametrize(("name", "problems"), [(STARTED, 1), (ENDED, 0)])
+def test_receiver_file_needs_only_the_chains_that_start_in_it(log: Path, name: str, problems: int) -> None:
+    main = Chain(MAC, f"node-1/device/{START}")
+    main.name_lines()
+    log.write_bytes(main.written([event(name, chain=worker_chain(0).id)]) + worker_chain(1).written([event()]))
+    assert len(verify(log).problems) == problems
+
+
+@pytest.mark.parametrize("restarts", [0, 1])
+async def test_search_reports_compressed_worker_files(log: Path, restarts: int) -> None:
+    await run_device(log)
+    await run_device(log, chain=worker_chain(0))
+    (file,) = worker_files(log)
+    file.with_name(file.name + ".1.gz").write_bytes(gzip.compress(file.read_bytes()))
+    file.unlink()
+    if restarts:
+        await run_device(log, chain=worker_chain(1))
+    assert [gap.reason for gap in search(log).gaps] == [GapReason.MISSING_ENTRIES]
+
+
+async def test_search_reports_worker_files_that_expired_at_a_restart(log: Path) -> None:
+    await run_device(log)
+    for run in range(3):
+        assert search(log).gaps == []
+        await run_device(
+            log, event(text="x" * 1024), chain=worker_chain(run), rotate_bytes="1KiB", rotate_max_files="1"
+        )
+    assert [gap.reason for gap in search(log).gaps] == [GapReason.MISSING_ENTRIES]
