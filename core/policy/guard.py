@@ -91,11 +91,12 @@ async def enforce_conditions(
     codes = await _codes(txn, token, call, methods)
     waits_s = min((item.waits_s for item in conditions if item.factors), default=0)
     handler, action = admitted.route.spec.handler, admitted.route.spec.action
+    now = admitted.context.now  # `confirm_codes` must not refer to the call that holds it
 
     async def confirm_codes(other: Transaction) -> None:
         identity = other.view(identity_prefix(token.scope))
         for method, code in codes:
-            await factors.confirm_code(identity, admitted.context.caller.entity_id, method, code, admitted.context.now)
+            await factors.confirm_code(identity, token.caller.entity_id, method, code, now)
 
     async def serve(ctx: HandlerContext, view: StorageView) -> Response:
         assert token.identity is not None or not codes
