@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -149,15 +149,14 @@ class Backends:
 
     async def get(self, location: Location) -> Backend:
         """Return a mount's running plugin. Raises a HoldfastError if this node must not or cannot run it."""
-        mount, plugin = location.mount, location.plugin
-        if self.is_secondary() and not mount.local:
+        if self.is_secondary() and not location.mount.local:
             raise FailedPrecondition(
                 "a secondary runs binary plugins only for local mounts: send the request to the primary"
             )
         self.check_side_effects()
-        old = self._running.get(mount.uuid)
-        if old is not None and not await self._is_current(old, location):
-            await self._stop(old)
+        location = await self._stop_outdated(location)
+        mount = location.mount
+        plugin = location.plugin
         set_up = partial(self._set_up, location)
         backend: Backend = await self.host.connect(mount.uuid, mount.kind.value, plugin.name, plugin.version, set_up)
         self._running[mount.uuid], backend.is_used = backend, True
@@ -176,9 +175,35 @@ class Backends:
         """Stop the plugins that this cluster must not run, and those of disabled mounts once they are idle."""
         locations = await self.locations()
         for uuid, backend in list(self._running.items()):
-            is_idle, backend.is_used = not (backend.is_used or backend.connection.calls), False
+            is_idle, backend.is_used = not (backend.is_used or backend.connection.is_busy), False
             if (uuid not in locations and is_idle) or backend.is_secondary != self.is_secondary():
                 await self._stop(backend)
+
+    async def _stop_outdated(self, location: Location) -> Location:
+        """Stop a mount's process if it has earlier settings, and return the location whose plugin must run.
+
+        A request may have been admitted before a tune, so only the current mount table can replace a process.
+        """
+        running = self._running.get(location.mount.uuid)
+        if running is None:
+            return await self._refresh(location)
+        if not await self._is_current(running, location):
+            location = await self._refresh(location)
+            if not await self._is_current(running, location):
+                await self._stop(running)
+                return await self._refresh(location)
+        if location.scope is None:  # its leases may name several versions
+            return replace(location, plugin=running.location.plugin)
+        return location
+
+    async def _refresh(self, location: Location) -> Location:
+        """Return a mount's current location. A disabled mount whose version is deregistered gets the default one."""
+        if current := (await self.locations()).get(location.mount.uuid):
+            return current
+        plugin = location.plugin
+        if self.host.lookup(location.mount.kind.value, plugin.name, plugin.version) is None:
+            return replace(location, plugin=msgspec.structs.replace(plugin, version=""))
+        return location
 
     async def _is_current(self, backend: Backend, location: Location) -> bool:
         before = backend.location

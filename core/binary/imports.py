@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 from collections.abc import Sequence
 from contextlib import aclosing
 from typing import Any
 
+from holdfast.core.binary.starting import start_each
 from holdfast.core.binary.storage import key_of, record_path
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -16,11 +16,10 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.fields import Base64
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.walking import scan_tree
-from holdfast.proto.errors import Fatal, HoldfastError, NotFound
+from holdfast.proto.errors import NotFound
 from holdfast.storage.keys import KEY_BYTES_MAX
 from holdfast.storage.transaction import Transaction
 
-_START_S = 8.0
 _PAGE_RECORDS_MAX = 200
 _BYTES_MAX = 4 * 1024 * 1024
 
@@ -48,21 +47,8 @@ async def start_plugins(engine: Any, _commit: object) -> Sequence[str]:
 
     Only a running plugin tells which of its paths need no token, so logins would fail until its periodic work begins.
     """
-
-    async def start(uuid: str, path: str) -> str:
-        try:
-            await asyncio.wait_for(engine.start(uuid), _START_S)
-        except Fatal:
-            raise
-        except HoldfastError as error:
-            return f"the plug-in of {path} is not running: {error.message}"
-        except TimeoutError:
-            return f"the plug-in of {path} is still starting: repeat the command to wait for it"
-        return ""
-
     locations = await engine.backends.locations()
-    warnings = await asyncio.gather(*(start(uuid, at.scope.path + at.path) for uuid, at in locations.items()))
-    return [warning for warning in warnings if warning]
+    return await start_each(engine, locations.values(), "repeat the command to wait for it")
 
 
 async def _store(ctx: HandlerContext, tree: StorageView) -> Response:

@@ -58,7 +58,7 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.binary.catalog import is_version
+from holdfast.core.plugin.binary.catalog import canonical_version, is_version
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
@@ -302,7 +302,8 @@ class MountsEngine:
         warnings = () if settings else _ignored_at_creation(ctx)
         if settings and isinstance(view, View) and _enables_versioning(table.mounts[path], mount):
             warnings = tuple(await copy_rules_for_versioning(ctx, transaction_of(view), path))
-        return Response(follow_up=follow_up, warnings=warnings)
+        version = ctx.data["plugin_version"] if settings else _plugin_version(ctx)
+        return Response(follow_up=follow_up, warnings=(*warnings, *_warn_of_pin(version, mount)))
 
     async def _find_binary(self, ctx: HandlerContext, view: StorageView, kind: Kind, name: str) -> BinaryPlugin | None:
         """Return the catalog's plugin for a mount, or None. A built-in type has priority unless a version is given."""
@@ -601,6 +602,17 @@ async def _move_status(ctx: HandlerContext, view: StorageView) -> Response:
 def _is_from_vault(ctx: HandlerContext) -> bool:
     """Return whether the parameters have Vault's meanings: on its API, and in an import, which alone has a UUID."""
     return ctx.vault_api or "uuid" in ctx.data
+
+
+def _warn_of_pin(requested: str, mount: Mount) -> tuple[str, ...]:
+    """Return a warning if a pin has replaced the version that the request names."""
+    if mount.plugin is None or not requested or canonical_version(requested) == mount.plugin.version:
+        return ()
+    warning = (
+        f"plugin_version was ignored, because the plugin is pinned to {mount.plugin.version}: change the pin and"
+        " reload the plugin, or delete the pin and tune the mount"
+    )
+    return (warning,)
 
 
 def _plugin_version(ctx: HandlerContext) -> str:

@@ -7,9 +7,11 @@ their settings for every request, so a reload of those only warns that new code 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from functools import partial
 from http import HTTPStatus
 from uuid import UUID
 
+from holdfast.core.binary.starting import start_reloaded
 from holdfast.core.mounts.built_in import BUILT_IN
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
@@ -31,10 +33,10 @@ _CAPTURES = {"kind": "Plugin type: secret, auth, database or unknown.", "name": 
 _RESTART = "settings apply without a reload, and plug-in code is loaded only at startup: restart the nodes to update it"
 
 
-def reload_mount() -> SystemMount:
-    """Return the system mount, which every namespace has."""
-    by_mounts = OperationSpec(_reload_mounts, "Reload mounts by path or type.", _BACKEND)
-    by_name = OperationSpec(_reload_plugin, "Reload the mounts of a plugin.", _SCOPE)
+def reload_mount(binary: object = None) -> SystemMount:
+    """Return the system mount, which every namespace has. binary: the `BinaryEngine`, if there is one."""
+    by_mounts = OperationSpec(partial(_reload_mounts, binary), "Reload mounts by path or type.", _BACKEND)
+    by_name = OperationSpec(partial(_reload_plugin, binary), "Reload the mounts of a plugin.", _SCOPE)
     specs = (
         PathSpec("backend", {Operation.UPDATE: by_mounts}, _HELP, tree=True),
         PathSpec("{kind}/{name}", {Operation.UPDATE: by_name}, _HELP, captures=_CAPTURES, tree=True),
@@ -43,7 +45,7 @@ def reload_mount() -> SystemMount:
     return SystemMount("sys/plugins/reload/", paths, Scope.shared)
 
 
-async def _reload_mounts(ctx: HandlerContext, view: StorageView) -> Response:
+async def _reload_mounts(binary: object, ctx: HandlerContext, view: StorageView) -> Response:
     plugin, paths = ctx.data["plugin"], ctx.data["mounts"]
     if plugin and paths:
         raise InvalidArgument("plugin and mounts cannot be set at the same time", field="mounts")
@@ -58,17 +60,18 @@ async def _reload_mounts(ctx: HandlerContext, view: StorageView) -> Response:
             details=MISSING_PREREQUISITE,
         )
     if plugin:
-        return await _reload_by_name(ctx, view, "unknown", plugin)
-    return await _respond(ctx, view, await _binary_uuids(view, (mounts[path] for path in paths if path in mounts)))
+        return await _reload_by_name(binary, ctx, view, "unknown", plugin)
+    targets = await _binary_uuids(view, (mounts[path] for path in paths if path in mounts))
+    return await _respond(binary, ctx, view, targets)
 
 
-async def _reload_plugin(ctx: HandlerContext, view: StorageView) -> Response:
+async def _reload_plugin(binary: object, ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.fields["kind"] not in (*Kind, "database", "unknown"):
         raise InvalidArgument("the plug-in type must be secret, auth, database or unknown", field="kind")
-    return await _reload_by_name(ctx, view, ctx.fields["kind"], ctx.fields["name"])
+    return await _reload_by_name(binary, ctx, view, ctx.fields["kind"], ctx.fields["name"])
 
 
-async def _reload_by_name(ctx: HandlerContext, view: StorageView, kind: str, name: str) -> Response:
+async def _reload_by_name(binary: object, ctx: HandlerContext, view: StorageView, kind: str, name: str) -> Response:
     """Reload a plug-in: from the root namespace in all namespaces, and otherwise in the request's own."""
     mounts = (await _mounts(ctx, view)).values()
     selected = [mount for mount in mounts if _is_of(mount, kind, name)]
@@ -78,7 +81,7 @@ async def _reload_by_name(ctx: HandlerContext, view: StorageView, kind: str, nam
         targets = [f"{one}/{name}" for one in registered]
     else:
         targets = await _binary_uuids(view, selected) if registered else []
-    return await _respond(ctx, view, targets, is_mounted=bool(selected))
+    return await _respond(binary, ctx, view, targets, is_mounted=bool(selected))
 
 
 async def _mounts(ctx: HandlerContext, view: StorageView) -> Mapping[str, Mount]:
@@ -99,7 +102,7 @@ async def _binary_uuids(view: StorageView, mounts: Iterable[Mount]) -> list[str]
 
 
 async def _respond(
-    ctx: HandlerContext, view: StorageView, targets: Sequence[str], *, is_mounted: bool = True
+    binary: object, ctx: HandlerContext, view: StorageView, targets: Sequence[str], *, is_mounted: bool = True
 ) -> Response:
     reload_id = str(UUID(bytes=ctx.random_bytes(16), version=4))
     if targets:
@@ -107,5 +110,6 @@ async def _respond(
     return Response(
         data={"reload_id": reload_id},
         warnings=() if targets else (_RESTART if is_mounted else "no plugins were reloaded",),
+        follow_up=partial(start_reloaded, binary, targets) if binary and targets else None,
         status=HTTPStatus.ACCEPTED.value if ctx.data["scope"] else 0,
     )

@@ -14,6 +14,7 @@ from holdfast.core.mounts.engine import MountsEngine
 from holdfast.core.mounts.reload import reload_mount
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
+from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.plugin import Engine, PathSpec
 from holdfast.core.plugin.helpers.tool_paths import TOOL_PATHS
 from holdfast.core.tokens import tokens_prefix
@@ -53,7 +54,7 @@ def system_mounts(
         SystemMount("sys/tools/", ToolsEngine(), Scope.shared),
         SystemMount(IDENTITY_PATH, IdentityEngine(methods, batch, api_addresses), Scope.shared),
         *feature_mounts(),
-        reload_mount(),
+        reload_mount(engines.get(BINARY_TYPE)),
         storage_import_mount(),
         _single_path("sys/decode-token/", "decode-token", DECODE_TOKEN),
         _single_path("sys/internal/counters/entities/", "counters", ENTITY_COUNTER),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 
 import msgspec
@@ -50,11 +51,15 @@ class BinaryRequests:
         backend = await self.backends.get(location)
         if backend.paths != location.plugin.paths:
             raise Unavailable("the plugin has changed which paths need a token or sudo: retry the request")
-        await self._claim(call)
+        with ExitStack() as stack:
+            stack.enter_context(backend.connection.held())
+            await self._claim(call)
+            hold = stack.pop_all()
         call.deadline.sent = call.reached_plugin = True
         task = asyncio.create_task(self._run(call, admitted, backend, location))
         self._tasks.add(task)
         task.add_done_callback(self._finished)
+        task.add_done_callback(lambda _: hold.close())
         return await asyncio.shield(task)
 
     def _finished(self, task: asyncio.Task[Response]) -> None:

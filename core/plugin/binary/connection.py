@@ -18,7 +18,7 @@ import socket
 import struct
 import tempfile
 import time
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -69,6 +69,7 @@ class Connection:
         """A method without arguments that is called before the process is killed, unless it has failed."""
         self.calls = 0
         """The number of invocations of `call` that are in progress."""
+        self._holds = 0
         self._client: rpc.Client | None = None
         self._client_lock = asyncio.Lock()
         self._settings = settings
@@ -123,10 +124,24 @@ class Connection:
                     raise rpc.RpcError(grpc.StatusCode.UNAVAILABLE) from None
             return self._client
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a call is in progress, or a request holds the process."""
+        return bool(self.calls or self._holds)
+
+    @contextlib.contextmanager
+    def held(self) -> Iterator[None]:
+        """Make a reload wait for a request that may still call the process."""
+        self._holds += 1
+        try:
+            yield
+        finally:
+            self._holds -= 1
+
     async def finish_calls(self) -> None:
-        """Wait until no call is in progress, for at most DRAIN_S."""
+        """Wait until the process is not busy, for at most DRAIN_S."""
         until = time.monotonic() + DRAIN_S
-        while self.calls and time.monotonic() < until:  # noqa: ASYNC110 - an event would cost every call
+        while self.is_busy and time.monotonic() < until:  # noqa: ASYNC110 - an event would cost every call
             await asyncio.sleep(0.02)
 
     async def serve(self, handler: rpc.Handler) -> int:

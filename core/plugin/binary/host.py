@@ -58,7 +58,7 @@ class _Slot:
     def is_draining(self, generation: tuple[Hashable, ...]) -> bool:
         """Return whether the process was reloaded within its term, and still has calls to finish."""
         is_reloaded = generation != self.generation and generation[0] == self.generation[0]
-        return is_reloaded and self.connection is not None and self.connection.calls > 0
+        return is_reloaded and self.connection is not None and self.connection.is_busy
 
     def end(self) -> None:
         if self.connection is not None:

@@ -199,6 +199,9 @@ def test_process_ends_on_reload_seal_and_node_kill_and_data_survives_an_altered_
         running.cluster.wait_serving()
         with pytest.raises(errors.FailedPrecondition, match="registered SHA-256"):
             client.logical.read("life/data/key")
+        for path, data in (("secret/life", {}), ("backend", {"mounts": "life"})):
+            (warning,) = client.logical.write(f"sys/plugins/reload/{path}", data).warnings
+            assert "life/ is not running" in warning
         plugins.install(directory, plugins.SECRETS)
         check_ends(lambda: running.kill_and_start(node))
         running.unseal(node)

@@ -551,3 +551,71 @@ async def test_dry_run_calls_no_plugin(rig):
     ]
     results = (await rig.ask("update", "sys/import/dry-run/requests", {"requests": requests}))["results"]
     assert [result["outcome"] for result in results] == ["allowed", "unknown"]
+
+
+async def change_catalog(rig, change, *arguments):
+    txn = rig.backends.transaction()
+    await change(txn, *arguments)
+    path = catalog.record_path("secret", plugins.SECRETS)
+    rig.records[path] = await txn.get(path)
+    await rig.node.consensus.propose(txn.batch(), timeout_s=1)
+
+
+async def upgrade(rig, version):
+    await change_catalog(rig, catalog.register, msgspec.structs.replace(rig.entries[0], version=version))
+    await rig.ask("update", "sys/mounts/s/tune", {"plugin_version": version})
+
+
+@started
+async def test_request_admitted_before_an_upgrade_does_not_start_the_old_version(rig):
+    admitted_at = (await rig.backend()).location
+    await upgrade(rig, "v2.0.0")
+    upgraded = await rig.backend()
+    assert await rig.backends.get(admitted_at) is upgraded
+
+
+@started
+async def test_reload_waits_for_a_request_that_is_about_to_call(rig):
+    async def reload_now():
+        reload(rig)
+
+    rig.before_proposal(1, reload_now)
+    assert await rig.ask("update", "s/counter", request_id=request_id(1)) == {"stored": 1, "process": 1}
+
+
+@started
+async def test_reload_waits_for_the_revocation_of_a_secret_without_a_lease(rig):
+    async def reload_and_fail():
+        reload(rig)
+        rig.node.consensus.fail_next(Fault.LOST_PROPOSAL)
+
+    rig.before_proposal(2, reload_and_fail)
+    with pytest.raises(OutcomeUnknown):
+        await rig.ask("read", "s/creds/web")
+    assert await rig.ask("list", "s/issued") is None
+
+
+@started
+async def test_disabled_mount_revokes_leases_of_a_deregistered_version(rig):
+    await upgrade(rig, "v1.0.0")
+    secret = await rig.node.core.handle(rig.node.request("read", "s/creds/web"))
+    await upgrade(rig, "v2.0.0")
+    for version in ("", "v1.0.0"):
+        await change_catalog(rig, catalog.deregister, "secret", plugins.SECRETS, version)
+    with patch.object(unmounting, "_has_leases", return_value=False):  # as if another cluster had disabled it
+        await rig.ask("delete", "sys/mounts/s")
+    rig.host.end_all()
+    await rig.ask("update", "sys/leases/revoke", {"lease_id": secret.lease_id, "sync": True})
+    (backend,) = rig.backends._running.values()
+    assert await backend.storage.keys("issued/") == []
+
+
+@pytest.mark.parametrize(("path", "data"), [("s/tune", {}), ("other", {"type": plugins.SECRETS})])
+@started
+async def test_version_that_a_pin_overrides_is_reported(rig, path, data):
+    await upgrade(rig, "v1.0.0")
+    await upgrade(rig, "v2.0.0")
+    await change_catalog(rig, catalog.pin, "secret", plugins.SECRETS, "v2.0.0")
+    request = rig.node.request("update", f"sys/mounts/{path}", {**data, "plugin_version": "v1.0.0"})
+    (warning,) = (await rig.node.core.handle(request)).warnings
+    assert "pinned to v2.0.0" in warning
