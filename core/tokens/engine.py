@@ -95,7 +95,9 @@ async def apply_auth_method_limits(
         changed = set() if mount.type in _VAULT_IGNORES_POLICY_CHANGES else changed - {DEFAULT_POLICY}
     if changed:
         raise FailedPrecondition("the policies for this login have changed since the token was issued: log in again")
-    if entry.entity_id:
+    facts = ctx.caller.facts if ctx.caller.entity_id == entry.entity_id else None
+    may_have_groups = facts is None or facts.groups
+    if entry.entity_id and (login.groups or may_have_groups):
         await refresh_groups(tree.view(identity_prefix(scope)), entry.entity_id, mount.accessor, login.groups)
     if ctx.vault_mode:
         unlimited = msgspec.structs.replace(login, explicit_max_ttl_s=0)  # the token has its own

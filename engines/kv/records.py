@@ -277,15 +277,17 @@ class CachedSecret:
         if (derived := self._derived.get(key)) is None:
             derived = self._derived[key] = {"metadata": version_metadata(self.secret, number)}
             if number == self.secret.current:
-                derived[OTHER_VERSIONS] = _select_other_versions(self.secret)
+                derived[OTHER_VERSIONS] = _select_other_versions(self.secret, number)
         return Response(data={"data": data, "metadata": derived["metadata"].copy()}, derived=derived)
 
 
-def _select_other_versions(secret: Secret) -> tuple[int, ...]:
+def _select_other_versions(secret: Secret, current: int) -> tuple[int, ...]:
     """Return each version with a transit key, or else one that shows whether a policy allows reads by number."""
-    current = secret.current
-    others = [number for number, version in secret.versions.items() if number != current and not version.destroyed]
-    encrypted = [number for number in others if secret.versions[number].key]
+    encrypted: list[int] = []
+    others: list[int] = []
+    for number, version in secret.versions.items():
+        if number != current and not version.destroyed:
+            (encrypted if version.key else others).append(number)
     return tuple(encrypted[: OTHER_VERSIONS_MAX + 1] or others[:1])
 
 
