@@ -323,5 +323,8 @@ def from_wire(
 LOGIN_METHOD = "refused_by"
 """The detail that holds the auth method's type when Unauthenticated refers to a login, not to a token."""
 
+ENGINE_FAILURE = "engine_failure"
+"""The detail of a renewal that its engine failed, so that the lease remains valid: a reason, or an exception's name."""
+
 DENIED_BY_POLICIES: Mapping[str, str] = {"denied_by": "policies"}
 """The details of a PermissionDenied that another policy would resolve, unlike a lockout or a missing MFA code."""

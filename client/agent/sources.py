@@ -17,7 +17,7 @@ from holdfast.client.renewal import RENEW_AT, TRANSIENT_ERRORS
 from holdfast.client.results import LogicalResponse
 from holdfast.common.gotemplate.values import StringMap, Struct
 from holdfast.common.kv_paths import KvPath
-from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable, Unimplemented
+from holdfast.proto.errors import ENGINE_FAILURE, HoldfastError, NotFound, PermissionDenied, Unavailable, Unimplemented
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -30,12 +30,7 @@ Key = tuple[str, tuple[tuple[str, str], ...]]
 Place = tuple[str, str]
 """The mount and the name of a secret that can be watched."""
 
-_ENGINE_FAILED = "the engine failed to renew the lease ("
-"""Begins the error of a renewal that leaves the lease valid. Its status is the same as for a lease that has ended."""
-
-_ENGINE_OUTAGES = tuple(
-    _ENGINE_FAILED + cause for cause in ("TimeoutError", *(kind.reason for kind in TRANSIENT_ERRORS))
-)
+_ENGINE_OUTAGES = ("TimeoutError", *(kind.reason for kind in TRANSIENT_ERRORS))
 
 
 @dataclass(frozen=True)
@@ -86,10 +81,10 @@ class Sources:
         except TRANSIENT_ERRORS:
             raise
         except HoldfastError as error:
-            if error.message.startswith(_ENGINE_OUTAGES):
+            if error.details.get(ENGINE_FAILURE) in _ENGINE_OUTAGES:
                 raise Unavailable(error.message) from None
             log.info("a lease was not renewed, so its secret is read again: %s", error.message)
-            return ending if error.message.startswith(_ENGINE_FAILED) else replace(ending, expires_s=-math.inf)
+            return ending if ENGINE_FAILURE in error.details else replace(ending, expires_s=-math.inf)
         now_s = self.clock()
         if granted_s < ttl_s / 2:
             return replace(ending, expires_s=now_s + granted_s)

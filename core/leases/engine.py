@@ -51,7 +51,7 @@ from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.hooks import hooks_by_type
 from holdfast.core.plugin.names import PAGING, Limit, paced, select_names
 from holdfast.core.plugin.times import rfc3339
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
+from holdfast.proto.errors import ENGINE_FAILURE, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
@@ -225,7 +225,8 @@ class LeasesEngine:
             )
         except EngineFailed as failure:
             raise FailedPrecondition(
-                f"the engine failed to renew the lease ({failure}): check its external system"
+                f"the engine failed to renew the lease ({failure}): check its external system",
+                details={ENGINE_FAILURE: failure.kind},
             ) from None
         after, wanted_s = entry, increment_s or entry.first_ttl_s
         if terms is not None:

@@ -49,6 +49,10 @@ _CAUSES: Mapping[type[HoldfastError], str] = {
 class EngineFailed(Exception):
     """An engine's lease hook failed. The message tells only the kind of error, unless that is EXPLAINED."""
 
+    def __init__(self, kind: str, explanation: str = "") -> None:
+        super().__init__(f"{kind}: {explanation}" if explanation else kind)
+        self.kind = kind
+
 
 class Postponed(EngineFailed):
     """An obligation must wait. The leader does not count that as a failure."""
@@ -192,10 +196,10 @@ def _to_failure(error: Exception) -> EngineFailed:
     if isinstance(error, RemovalWaits):
         return Postponed(error.message)
     if isinstance(error, HoldfastError) and error.details == EXPLAINED:
-        return EngineFailed(f"{error.reason}: {error.message}")
+        return EngineFailed(error.reason, error.message)
     for kind, cause in _CAUSES.items():
         if isinstance(error, kind):
-            return EngineFailed(f"{kind.reason}: {cause}")
+            return EngineFailed(kind.reason, cause)
     return EngineFailed(error.reason if isinstance(error, HoldfastError) else type(error).__name__)
 
 

@@ -17,6 +17,7 @@ from holdfast.client.agent.schedule import State
 from holdfast.client.local_errors import LocalError
 from holdfast.client.results import LogicalResponse
 from holdfast.proto.errors import (
+    ENGINE_FAILURE,
     FailedPrecondition,
     HoldfastError,
     NamespaceLocked,
@@ -254,15 +255,16 @@ def test_removed_destination_is_written_again(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("message", "text"),
+    ("details", "text"),
     [
-        ("the engine failed to renew the lease (UNAVAILABLE: down): check its external system", "x1"),
-        ("the engine failed to renew the lease (INVALID_ARGUMENT): check its external system", "x1"),
-        ("the lease has ended because its token expired or was revoked", "x0"),
+        ({ENGINE_FAILURE: "UNAVAILABLE"}, "x1"),
+        ({ENGINE_FAILURE: "INVALID_ARGUMENT"}, "x1"),
+        ({}, "x0"),
     ],
 )
-def test_lease_outlives_a_failure_of_its_engine(tmp_path: Path, message: str, text: str) -> None:
-    cluster = Cluster(**{"db/failing": lease(120), "db/login": numbered_leases(), RENEW: FailedPrecondition(message)})
+def test_lease_outlives_a_failure_of_its_engine(tmp_path: Path, details: dict[str, str], text: str) -> None:
+    failure = FailedPrecondition("not renewed", details=details)
+    cluster = Cluster(**{"db/failing": lease(120), "db/login": numbered_leases(), RENEW: failure})
     agent = cluster.agent(passwords(tmp_path / "a", "failing", "login"))
     settle(agent)
     cluster.answers["db/failing"] = Unavailable("down")
