@@ -42,12 +42,12 @@ def generate_examples(encoding: Encoding) -> Iterator[str]:
         return [one for one in candidates if matches(character_class, one)] or [""]
 
     for _ in range(_ATTEMPTS):
-        value = _generate(encoding.pattern, draw, find_members)
+        value = _build_match(encoding.pattern, draw, find_members)
         if compile_pattern(encoding.pattern).fullmatch(value):
             yield value
 
 
-def _generate(pattern: str, draw: Callable[[int], int], find_members: Callable[..., list[str]]) -> str:
+def _build_match(pattern: str, draw: Callable[[int], int], find_members: Callable[..., list[str]]) -> str:
     groups = [_Group(is_captured=False)]
     repeatable: list[str] = []  # the texts that the previous element can have
     for token in TOKEN.finditer(f"(?:{pattern})"):

@@ -149,6 +149,7 @@ MUST_GROW = {
         "live, idle, housekeeping: cluster",
         "live, idle, housekeeping: deleted-connections",
         "live, idle, housekeeping: import",
+        "live, idle, housekeeping: repointed",
         "live, idle, housekeeping: token/salt",
     ),
     "a deadline passes without a write, so a survey checks each mount and each record that may have one": (

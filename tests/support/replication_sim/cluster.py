@@ -139,12 +139,17 @@ class SimulatedNode(Node):
         self._loop_lag = self._app = _Unused()
         self._grpc_health = SimpleNamespace(refresh=lambda: None, start=lambda: asyncio.sleep(0))
         self._ports, self._metrics_server = SimpleNamespace(start=lambda: asyncio.sleep(0)), None
+        if hasattr(self, "_restorer"):  # this module also runs 0.6.0, whose node holds the parts itself
+            parts = SimpleNamespace(maker=self._snapshots, distribution=self._distribution, restorer=self._restorer)
+        else:
+            parts = self._snapshots
+        self.restorer = parts.restorer
         self.snapshots = SnapshotStreams(
             self._config.node_id,
             handle=self._handle,
             allowed=self._core.allowed,
-            maker=self._snapshots.maker,
-            distribution=self._snapshots.distribution,
+            maker=parts.maker,
+            distribution=parts.distribution,
         )
 
     def _on_fatal(self, error: Fatal) -> None:
@@ -379,7 +384,7 @@ class Cluster:
     @property
     def restoring(self) -> bool:
         """Whether a snapshot restore is in progress."""
-        return self.node is not None and self.node._snapshots.restorer._lock.locked()
+        return self.node is not None and self.node.restorer._lock.locked()
 
     @property
     def data_epoch(self) -> str:
