@@ -107,7 +107,8 @@ class ImportEngine:
             if compatibility.knows_vault_mode(await txn.feature_level()):
                 if strict := bool(ctx.data["strict_rules"]):
                     (await txn.feature_level()).require(FeatureLevel.V0_5, "importing OpenBao's policies")
-                store_vault_mode(txn, enabled=True, strict_rules=strict)
+                omits_unset = compatibility.stores_omission_of_unset_fields(await txn.feature_level())
+                store_vault_mode(txn, enabled=True, strict_rules=strict, omits_unset=omits_unset)
             state = ImportState(phase=Phase.IMPORTING, digest=ctx.data["digest"], begun=rfc3339(ctx.now))
         _check_digest(ctx, state)
         if state.phase is not Phase.IMPORTING:

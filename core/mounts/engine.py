@@ -8,7 +8,7 @@ tokens, because every use of a token checks that its mount is still in the table
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -65,6 +65,7 @@ from holdfast.core.plugin.forms import Options
 from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339
+from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import (
     AlreadyExists,
     Conflict,
@@ -485,6 +486,7 @@ async def _list(ctx: HandlerContext, view: StorageView) -> Response:
         async for path, mount in paced({**(await mount_table_in(view)).mounts, **built_in}.items())
         if mount.kind is kind
     }
+    await omit_unset(ctx, view, mounts.values())
     return Response(data=dict(sorted(mounts.items())))
 
 
@@ -500,8 +502,22 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
             config["options"] = options or None
         if mount.plugin is not None and mount.plugin.version:
             config["plugin_version"] = mount.plugin.version
-        return Response(data={"description": mount.description, **config})
-    return Response(data=describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode))
+        data = {"description": mount.description, **config}
+    else:
+        data = describe_mount(mount, vault_api=ctx.vault_api, vault_mode=ctx.vault_mode)
+    await omit_unset(ctx, view, [data])
+    return Response(data=data)
+
+
+async def omit_unset(ctx: HandlerContext, view: StorageView, entries: Iterable[dict[str, Any]]) -> None:
+    """Remove an empty `listing_visibility` from mounts or their settings. Vault's clients expect an enumeration."""
+    txn = transaction_of(view) if isinstance(view, View) else view
+    if not (ctx.like_vault and isinstance(txn, Transaction) and (await read_setting(txn)).omits_unset):
+        return
+    for entry in entries:
+        settings = entry.get("config", entry)
+        if settings.get("listing_visibility") == "":
+            del settings["listing_visibility"]
 
 
 async def _is_replaceable(view: StorageView, mount: Mount | None) -> bool:

@@ -15,7 +15,7 @@ import holdfast
 from holdfast.core.identity import identity_prefix, policies_of
 from holdfast.core.mounts import plugin_help
 from holdfast.core.mounts.built_in import built_in_mounts
-from holdfast.core.mounts.engine import describe_mount
+from holdfast.core.mounts.engine import describe_mount, omit_unset
 from holdfast.core.mounts.openapi import Mounted, document
 from holdfast.core.mounts.path_help import describe_path, engine_help, mount_text, path_text
 from holdfast.core.mounts.paths import Pattern
@@ -190,6 +190,7 @@ class Introspection:
             if mount.kind in by_kind or (entry is not None and ctx.vault_api):
                 assert entry is not None
                 by_kind[entry.kind][mount.path.removeprefix("auth/")] = _to_response(ctx, mount, entry)
+        await omit_unset(ctx, view, [*by_kind["secret"].values(), *by_kind["auth"].values()])
         return Response(data=by_kind)
 
     async def _list_namespaces(self, ctx: HandlerContext, view: StorageView) -> Response:
@@ -221,7 +222,9 @@ class Introspection:
         path = path.removeprefix("auth/") if ctx.like_vault else path
         limited = bool(ctx.caller.token.num_uses)  # lets shell completion avoid consuming uses
         entry = (await _table_entries(view, scope)).get(mount.path)
-        return Response(data={"path": path, **_to_response(ctx, mount, entry), "token_uses_limited": limited})
+        described = _to_response(ctx, mount, entry)
+        await omit_unset(ctx, view, [described])
+        return Response(data={"path": path, **described, "token_uses_limited": limited})
 
     async def _resolve(self, ctx: HandlerContext, view: StorageView) -> tuple[Scope, MountedEngine, str]:
         """Return the namespace and mount that serve a request path, and the rest of the path."""

@@ -172,9 +172,8 @@ def to_response(config: MountConfig, *, like_vault: bool = False) -> dict[str, A
         "default_lease_ttl": config.default_lease_ttl_s,
         "max_lease_ttl": config.max_lease_ttl_s,
         "force_no_cache": config.force_no_cache,
+        "listing_visibility": config.listing_visibility,
     }
-    if config.listing_visibility or not like_vault:  # Vault's clients decode it as an enumeration
-        settings["listing_visibility"] = config.listing_visibility
     for name in _LISTS:
         if keys := getattr(config, name):
             settings[name] = list(keys)

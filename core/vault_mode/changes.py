@@ -334,7 +334,11 @@ RESPONSES: Sequence[Change] = (
         "Counters and samples are totals since the node started.",
         "They cover the last completed interval of ten seconds.",
     ),
-    Change("`listing_visibility`", "A mount without this setting reports an empty string.", "The field is omitted."),
+    Change(
+        "`listing_visibility`",
+        "A mount without this setting reports an empty string.",
+        "The field is omitted. If the mode was enabled below feature level 6, enable it again for this.",
+    ),
     Change("`sys/step-down`", "It is rejected in a cluster of one node.", "It succeeds, and the node still leads."),
     Change(
         "`local_secret_ids`",

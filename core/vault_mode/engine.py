@@ -22,6 +22,7 @@ from holdfast.core.vault_mode.changes import CHANGES
 from holdfast.core.vault_mode.preview import policy_impacts
 from holdfast.core.vault_mode.state import Setting, read_setting, store_vault_mode
 from holdfast.proto.errors import PermissionDenied
+from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
 
 _HELP = "Vault mode, in which Holdfast follows Vault where its own defaults differ."
@@ -66,7 +67,12 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
     current = await read_setting(view)
     strict = ctx.data["strict_rules"]
-    wanted = Setting(enabled=ctx.data["enabled"], strict_rules=current.strict_rules if strict is None else strict)
+    may_omit = current.omits_unset or compatibility.stores_omission_of_unset_fields(await view.feature_level())
+    wanted = Setting(
+        enabled=ctx.data["enabled"],
+        omits_unset=ctx.data["enabled"] and may_omit,
+        strict_rules=current.strict_rules if strict is None else strict,
+    )
     if wanted == current:
         return Response(data={**_describe(wanted), "changes": []})
     (await view.feature_level()).require(FeatureLevel.V0_4, "Vault mode")
@@ -80,7 +86,7 @@ async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> 
         if before(subject) != after(subject)
     ]
     if not ctx.data["dry_run"]:
-        store_vault_mode(view, enabled=wanted.enabled, strict_rules=wanted.strict_rules)
+        store_vault_mode(view, enabled=wanted.enabled, strict_rules=wanted.strict_rules, omits_unset=wanted.omits_unset)
         return Response(data={**_describe(wanted), "changes": changes})
     policies = [
         {

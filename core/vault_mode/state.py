@@ -19,6 +19,8 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     enabled: bool
     strict_rules: bool = False
     """Lists and templates keep the rules of the mode being off, which are OpenBao's too. Needs feature level 4."""
+    omits_unset: bool = False
+    """An unset `listing_visibility` is omitted. A mode that 0.6.0 or earlier enabled keeps its released responses."""
     format: int = FORMAT
 
     @property
@@ -46,6 +48,7 @@ def _decode(record: bytes | None) -> Setting:
     return decode_record(record, Setting, "the setting of Vault mode") or Setting(enabled=False)
 
 
-def store_vault_mode(txn: Transaction, *, enabled: bool, strict_rules: bool = False) -> None:
+def store_vault_mode(txn: Transaction, *, enabled: bool, strict_rules: bool = False, omits_unset: bool = True) -> None:
     """Write the setting. Enabling it needs feature level 3, because earlier releases would ignore it."""
-    txn.put(SETTING_PATH, msgspec.msgpack.encode(Setting(enabled=enabled, strict_rules=strict_rules)))
+    setting = Setting(enabled=enabled, strict_rules=strict_rules, omits_unset=omits_unset)
+    txn.put(SETTING_PATH, msgspec.msgpack.encode(setting))

@@ -8,7 +8,7 @@ CORRECTIONS = (
     Correction(
         area="unset listing visibility",
         change="In Vault mode, Vault's API omits a mount's `listing_visibility` unless it is set. Quarkus rejected the"
-        " empty string",
+        " empty string. An upgraded cluster keeps it until you run `operator vault-mode enable` at feature level 6",
         action="Treat a missing `listing_visibility` as `hidden`",
         reason="Vault",
         check="your clients and scripts",
