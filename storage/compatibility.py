@@ -130,7 +130,5 @@ remembers_token_expiry = _from(FeatureLevel.V0_7)
 reads_obligations = _from(FeatureLevel.V0_7)
 """Members find pending removals in the core's format, and keep a removed mount's storage until they are done."""
 
-
-def stores_omission_of_unset_fields(level: FeatureLevel) -> bool:
-    """Return whether the setting of Vault mode may have `omits_unset`, which 0.6.0 would drop."""
-    return level >= FeatureLevel.V0_7
+stores_omission_of_unset_fields = _from(FeatureLevel.V0_7)
+"""Members keep `omits_unset` in the setting of Vault mode."""

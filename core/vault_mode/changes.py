@@ -271,6 +271,8 @@ DATA: Sequence[Change] = (
 )
 """What is stored, issued or audited."""
 
+UNSET_VISIBILITY = "`listing_visibility`"
+
 RESPONSES: Sequence[Change] = (
     Change(
         "PKI responses",
@@ -335,7 +337,7 @@ RESPONSES: Sequence[Change] = (
         "They cover the last completed interval of ten seconds.",
     ),
     Change(
-        "`listing_visibility`",
+        UNSET_VISIBILITY,
         "A mount without this setting reports an empty string.",
         "The field is omitted. If the mode was enabled below feature level 6, enable it again for this.",
     ),

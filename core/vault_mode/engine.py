@@ -18,7 +18,7 @@ from holdfast.core.plugin import (
     StorageView,
 )
 from holdfast.core.tokens import ROOT_POLICY
-from holdfast.core.vault_mode.changes import CHANGES
+from holdfast.core.vault_mode.changes import CHANGES, UNSET_VISIBILITY
 from holdfast.core.vault_mode.preview import policy_impacts
 from holdfast.core.vault_mode.state import Setting, read_setting, store_vault_mode
 from holdfast.proto.errors import PermissionDenied
@@ -58,6 +58,8 @@ def _describe(setting: Setting) -> dict[str, bool]:
 
 
 def _follows_vault(setting: Setting, subject: str) -> bool:
+    if subject == UNSET_VISIBILITY:
+        return setting.enabled and setting.omits_unset
     return setting.loosens_policies if subject in _POLICY_SUBJECTS else setting.enabled
 
 

@@ -7,6 +7,19 @@ from support.core_node import CoreNode, RecordingAuditDevice
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.request import Response
+from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.storage.transaction import Transaction
+
+
+async def test_upgraded_cluster_omits_an_unset_visibility_only_after_the_mode_is_enabled_again() -> None:
+    node = await CoreNode().bootstrap()
+    txn = Transaction(node.consensus, node.barrier)
+    store_vault_mode(txn, enabled=True, omits_unset=False)
+    await node.consensus.propose(txn.batch(), timeout_s=1)
+    assert (await node.ask("read", "sys/mounts/secret/tune", lenient=True))["listing_visibility"] == ""
+    changes = (await node.ask("update", "sys/config/vault-mode", {"enabled": True}))["changes"]
+    assert [change["subject"] for change in changes] == ["`listing_visibility`"]
+    assert "listing_visibility" not in await node.ask("read", "sys/mounts/secret/tune", lenient=True)
 
 
 async def test_tuning_shows_configured_and_effective_values() -> None:
