@@ -337,7 +337,7 @@ class KubernetesEngine:
                 " token_max_ttl and the mount's max_lease_ttl",
                 field="ttl",
             )
-        account = self._account(ctx, role, namespace)
+        account = self._plan_account(ctx, role, namespace)
         audiences = ctx.data["audiences"] or role.token_default_audiences
         selector = "" if by_name else role.allowed_kubernetes_namespace_selector
         if account.role and usernames.risks(role.name_template):
@@ -368,7 +368,7 @@ class KubernetesEngine:
             warnings=("the token's TTL was reduced to token_max_ttl",) if capped else (),
         )
 
-    def _account(self, ctx: HandlerContext, role: Role, namespace: str) -> Account:
+    def _plan_account(self, ctx: HandlerContext, role: Role, namespace: str) -> Account:
         cluster_wide = ctx.data["cluster_role_binding"]
         if cluster_wide and (role.service_account_name or role.kubernetes_role_type != CLUSTER_ROLE):
             raise InvalidArgument(
