@@ -89,7 +89,8 @@ class _Receiver:
 
 def _namespace_command() -> list[str]:
     require("namespaces")
-    user = [] if os.geteuid() == 0 else ["--map-root-user"]
+    # A user that appeared to be root would use root's temporary directory, and could not start PostgreSQL.
+    user = [] if os.geteuid() == 0 else ["--map-current-user", "--keep-caps"]
     return [require("unshare"), *user, "--net", "sh", "-c", '"$0" link set lo up && exec "$@"', require("ip")]
 
 
