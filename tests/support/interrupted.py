@@ -29,23 +29,28 @@ STEPS_MAX = 30
 
 
 class Cut(Deadline):
-    """A deadline whose `step`-th check sets `stands` and blocks until `woken` is set."""
+    """A deadline whose `step`-th check in a thread sets `stands` and blocks until `woken` is set.
 
-    __slots__ = ("_asked", "_step", "stands", "woken")
+    Checks on the event loop are not counted, because blocking it would also block the test.
+    """
+
+    __slots__ = ("_asked", "_loop_thread", "_step", "stands", "woken")
 
     def __init__(self, step: int) -> None:
         super().__init__(TIMEOUT_S_MAX)
         self._asked, self._step = 0, step
+        self._loop_thread = threading.get_ident()
         self.stands, self.woken = threading.Event(), threading.Event()
 
     def remaining_s(self) -> float:
-        self._asked += 1
+        if self.stands.is_set():
+            raise Unavailable("the time is over")
+        if threading.get_ident() != self._loop_thread:
+            self._asked += 1
         if self._asked == self._step:
             self.stands.set()
             assert self.woken.wait(60), "nobody wakes it"
             return TIMEOUT_S_MAX  # a client that gave up early would leave a slow server to act after the last cleanup
-        if self._asked > self._step:
-            raise Unavailable("the time is over")
         return super().remaining_s()
 
 
@@ -66,7 +71,7 @@ async def check_no_orphaned_credentials(
     leased: whether the credential has a lease. If not, periodic work rolls it back once no late step is possible.
     """
     before = outside()
-    for step in range(2, STEPS_MAX):  # the first check is the core's own
+    for step in range(1, STEPS_MAX):
         monkeypatch.setattr(side_effects, "Deadline", Deadline)
         rig, cuts = await mounted_node(engine(), written, CrashingConsensus()), list[Cut]()
         monkeypatch.setattr(side_effects, "Deadline", lambda _, n=step, cuts=cuts: cuts.append(Cut(n)) or cuts[-1])
@@ -76,11 +81,11 @@ async def check_no_orphaned_credentials(
         if asked.done():
             assert await asked, "nothing held it up"
             if not leased:
-                return step - 2
+                return step - 1
             await rig.ask("update", f"sys/leases/revoke-prefix/{rig.engines[0].type}/{ask[1]}")
             await rig.jobs.expire_leases()
             assert outside() == before
-            return step - 2
+            return step - 1
         stopped = rig.consensus
         rig = restart_node(rig)
         stopped.stopped = True
