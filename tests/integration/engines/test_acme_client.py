@@ -136,6 +136,8 @@ def test_lego_renews_in_two_regions_before_and_after_a_promotion(names: DnsServe
         for node in (london, paris):
             obtain(node, *renew)
         paris.run("operator", "replication", "promote", "-performance")
+        # Until london learns of the promotion, it accepts writes as the primary.
+        eventually(lambda: london.read("sys/replication/performance/status")["mode"] == "secondary", "london yields")
         eventually(lambda: accepts_writes(paris) and accepts_writes(london), "london follows")
         for node in (london, paris):
             obtain(node, *renew)
