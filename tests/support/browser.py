@@ -34,11 +34,12 @@ _TOKEN = re.compile(r"\bh[a-z]{2}\.[\w-]{20}")
 _PLAIN_PAGE = "/ui/assets/icon.svg"
 """A page of the UI's origin that runs no script."""
 
-_PREFERENCES = ("holdfast.theme", "holdfast.login")
+_ALLOWED_KEYS = ("holdfast.theme", "holdfast.login", "holdfast.logout")
 
 _SET_SESSION = """(token) => {
     sessionStorage.clear();
-    const session = {token, displayName: "tester", namespace: "", issued: false};
+    const lastLogout = localStorage["holdfast.logout"];
+    const session = {token, displayName: "tester", namespace: "", issued: false, lastLogout};
     if (token) sessionStorage.setItem("holdfast.session", JSON.stringify(session));
 }"""
 
@@ -142,7 +143,7 @@ class Ui:
         page = self.page
         if page.url.startswith("https:"):
             keys = page.evaluate("() => { const keys = Object.keys(localStorage); localStorage.clear(); return keys }")
-            self.problems += [f"{key} is in localStorage" for key in keys if key not in _PREFERENCES]
+            self.problems += [f"{key} is in localStorage" for key in keys if key not in _ALLOWED_KEYS]
         for event, listener in self._listeners.items():
             page.remove_listener(event, listener)
         page.unroute_all()

@@ -4,10 +4,10 @@ import base64
 import re
 import time
 from pathlib import Path
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit
 
 import pytest
-from playwright.sync_api import Route, expect
+from playwright.sync_api import Page, Route, expect
 from support.browser import Api, Ui
 from support.issuer import issuer
 from support.running import eventually, started_cluster
@@ -108,8 +108,8 @@ def test_session_tab_sharing_renewal_and_idle_logout(ui: Ui, api: Api) -> None:
     token = session_token(ui)
     assert token not in page.evaluate("JSON.stringify([localStorage, document.cookie, location.href])")
 
-    def advance_clock(minutes: float) -> None:
-        page.evaluate("(ms) => { const now = Date.now; Date.now = () => now() + ms }", minutes * 60_000)
+    def advance_clock(minutes: float, tab: Page = page) -> None:
+        tab.evaluate("(ms) => { const now = Date.now; Date.now = () => now() + ms }", minutes * 60_000)
 
     with page.context.new_page() as other_page:
         other = Ui(other_page, ui.running)
@@ -125,10 +125,63 @@ def test_session_tab_sharing_renewal_and_idle_logout(ui: Ui, api: Api) -> None:
         assert is_valid(api, token)
 
         advance_clock(15)
+        advance_clock(30, other_page)
         ui.expect_text("after 15 minutes without activity")
         expect_heading(other, "Log in")
     assert page.evaluate("sessionStorage['holdfast.session']") is None
     assert is_valid(api, token), "revoking the token would also revoke the tokens and leases that it created"
+
+
+def leave_ui(ui: Ui) -> None:
+    """Stop the application and keep its storage, as a browser does for a discarded or closed tab."""
+    ui.page.goto(urljoin(ui.page.url, "/ui/assets/icon.svg"))
+
+
+def test_logout_reaches_a_tab_that_was_not_running(ui: Ui) -> None:
+    page = ui.open("/share")
+    with page.context.new_page() as other_page:
+        other = Ui(other_page, ui.running)
+        other.open("/share", token="")
+        expect_heading(other, "Share")
+        leave_ui(ui)
+        other.click("Account: tester")
+        other.click("Log out")
+        expect_heading(other, "Log in")
+        page.go_back()
+        expect_heading(ui, "Log in")
+        assert page.evaluate("sessionStorage['holdfast.session']") is None
+
+
+def test_logout_ends_a_separate_login_in_another_tab(ui: Ui, api: Api) -> None:
+    page = ui.open("/share")
+    expect_heading(ui, "Share")
+    with page.context.new_page() as other_page:
+        other = Ui(other_page, ui.running)
+        other.open("/share", token=api.create_token("second-tab", 'path "secret/*" { capabilities = ["list"] }'))
+        other.click("Account: tester")
+        other.click("Log out")
+        expect_heading(ui, "Log in")
+
+        ui.fill("Token", ui.running.token)
+        ui.click("Log in")
+        expect_heading(other, "Share")
+
+
+def test_tab_with_outdated_deadlines_rejoins_the_session(ui: Ui) -> None:
+    missed_activity = "sessionStorage['holdfast.activity'] = 1"
+    missed_renewal = """sessionStorage['holdfast.session'] =
+        JSON.stringify({...JSON.parse(sessionStorage['holdfast.session']), expiresAt: 1})"""
+    page = ui.open("/share")
+    with page.context.new_page() as other_page:
+        other = Ui(other_page, ui.running)
+        other.open("/share", token="")
+        expect_heading(other, "Share")
+        for outdate in (missed_activity, missed_renewal):
+            leave_ui(ui)
+            page.evaluate(outdate)
+            page.go_back()
+            expect_heading(ui, "Share")
+            expect_heading(other, "Share")
 
 
 def test_token_revocation_ends_session(ui: Ui, api: Api) -> None:

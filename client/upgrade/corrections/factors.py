@@ -48,4 +48,11 @@ CORRECTIONS = (
         reason="security",
         check="your clients and scripts",
     ),
+    Correction(
+        area="tabs of the web UI",
+        change="Logging out ends the login of every tab, and a login reaches every tab that is logged out",
+        action="Use a browser profile for each identity",
+        reason="security",
+        check="your clients and scripts",
+    ),
 )

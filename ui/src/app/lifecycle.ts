@@ -11,6 +11,8 @@ const IDLE_WARNING_MS = 60_000;
 const EXPIRY_WARNING_MS = 60_000;
 const RENEW_RETRY_MS = 30_000;
 const ACTIVITY_KEY = "holdfast.activity";
+/** In localStorage, because a tab that is discarded, closed or on another site receives no messages. */
+const LOGOUT_KEY = "holdfast.logout";
 
 /** The `auth` of a login or renewal response. */
 export interface Auth {
@@ -47,6 +49,7 @@ export const expiryWarning = new Store(false);
 const tabs = new BroadcastChannel("holdfast.session");
 const tell = (message: TabMessage) => tabs.postMessage(message);
 let activeAt = Number(sessionStorage.getItem(ACTIVITY_KEY) ?? Date.now());
+const readLastLogout = () => localStorage.getItem(LOGOUT_KEY) ?? undefined;
 
 function setActiveAt(time: number): void {
   activeAt = time;
@@ -62,7 +65,7 @@ export function startSession(started: Session): void {
   setActiveAt(Date.now());
   logoutReason.set("");
   resumeDraft(started.user);
-  session.set(started);
+  session.set({ ...started, lastLogout: readLastLogout() });
   offerSession();
 }
 
@@ -123,6 +126,7 @@ export async function logOut(reason = "", { revoke = false } = {}): Promise<void
   if (!reason) {
     // The user asked to log out, and confirmed that.
     discardDraft();
+    localStorage.setItem(LOGOUT_KEY, crypto.getRandomValues(new Uint32Array(2)).join("-"));
     void endProviderSession();
   }
   tell({ kind: "end", token, reason });
@@ -152,15 +156,24 @@ async function renew(current: Session): Promise<void> {
   offerSession();
 }
 
-/** Compare deadlines with the wall clock, because timers stop while the computer sleeps. */
+/** Return why a session is over, if it is. It uses the wall clock, because timers stop while the computer sleeps. */
+function findEndReason({ lastLogout, expiresAt }: Session, lastActiveAt: number): string | undefined {
+  const now = Date.now();
+  if (lastLogout !== readLastLogout()) return "You logged out in another tab.";
+  if (now - lastActiveAt >= IDLE_MS) return `You were logged out after ${IDLE_MINUTES} minutes without activity.`;
+  if (expiresAt && now >= expiresAt) return "Your token has expired.";
+  return undefined;
+}
+
 function checkDeadlines(): void {
   const current = session.value;
   if (!current) return;
   const now = Date.now();
-  if (now - activeAt >= IDLE_MS) {
-    void logOut(`You were logged out after ${IDLE_MINUTES} minutes without activity.`);
-  } else if (current.expiresAt && now >= current.expiresAt) {
-    void logOut("Your token has expired.");
+  const reason = findEndReason(current, activeAt);
+  if (reason) {
+    // This tab may have missed activity or a renewal, so each of the others decides for itself.
+    forget(reason);
+    tell({ kind: "ask" });
   } else {
     if (now - activeAt >= IDLE_MS - IDLE_WARNING_MS && !idleWarning.value) idleWarning.set(true);
     expiryWarning.set(now >= (current.expiresAt ?? Infinity) - EXPIRY_WARNING_MS);
@@ -187,16 +200,17 @@ async function checkToken(): Promise<void> {
 }
 
 export function watchSession(): void {
+  if (!session.value) tell({ kind: "ask" });
   checkDeadlines();
   setInterval(checkDeadlines, 1000);
+  for (const type of ["storage", "pageshow"]) addEventListener(type, checkDeadlines);
   for (const type of ["pointerdown", "keydown", "wheel", "input"]) {
     addEventListener(type, recordActivity, { capture: true, passive: true });
   }
   lastFailure.subscribe(checkToken);
 
-  let asking = !session.value;
-  // A tab that holds a draft accepts its user's login from another tab, because an OIDC login leaves the page.
-  const awaits = (offered: Session) => (keptDraft.value ? offered.user === keptDraft.value.user : asking);
+  // A tab that holds a draft accepts only its user's login from another tab.
+  const awaits = (offered: Session) => !keptDraft.value || offered.user === keptDraft.value.user;
   tabs.onmessage = ({ data: message }: MessageEvent<TabMessage>) => {
     const token = session.value?.token;
     if (message.kind === "ask") {
@@ -205,11 +219,10 @@ export function watchSession(): void {
     } else if (message.kind === "end") {
       if (message.token === token) forget(message.reason);
     } else if (token ? message.session.token === token : awaits(message.session)) {
-      asking = false;
+      if (findEndReason(message.session, message.activeAt)) return;
       if (!token) resumeDraft(message.session.user);
       setActiveAt(token ? Math.max(activeAt, message.activeAt) : message.activeAt);
       session.set(message.session);
     }
   };
-  if (asking) tell({ kind: "ask" });
 }

@@ -20,6 +20,8 @@ export interface Session {
   /** When the token expires and when to renew it, in milliseconds since the epoch. */
   expiresAt?: number;
   renewAt?: number;
+  /** Identifies the browser's last logout before this login. Any later logout ends the session. */
+  lastLogout?: string;
 }
 
 export const session = new Store<Session | null>(JSON.parse(sessionStorage.getItem(KEY) ?? "null"));
