@@ -26,7 +26,6 @@ from holdfast.cluster.peer.tls import Kind, PeerTls
 from holdfast.cluster.raft.consensus import Consensus, Member, Role
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.replication.downstream import check_dr_secondaries_current
-from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.replication.removed_mounts import RemovedMounts
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.seal import SealManager
@@ -36,7 +35,6 @@ from holdfast.core.assembly import Guards, Plugins
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.core import Core
-from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.outbound.resources import resources
@@ -56,7 +54,7 @@ from holdfast.engines.kv.stream_events import SecretEvents
 from holdfast.engines.kv.sys_paths import kv_mounts
 from holdfast.engines.kv.watch_events import WatchedSecrets
 from holdfast.gateways.batched_reads import BatchedReads
-from holdfast.gateways.common.health import HealthReport, HealthState, state_of
+from holdfast.gateways.common.health import HealthReport
 from holdfast.gateways.common.limits import DRAIN_TIMEOUT_S, FATAL_DRAIN_TIMEOUT_S, WATCHES_MAX
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.gateways.grpc import services
@@ -111,18 +109,14 @@ from holdfast.server.purge_hold import PurgeHold
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication
-from holdfast.server.replication.status import primary_health
 from holdfast.server.request_limits import lease_quotas, network_guard, rate_limiter
 from holdfast.server.requirements.host import Host
 from holdfast.server.requirements.members import MemberRequirements
 from holdfast.server.requirements.stored import StoredRequirements
 from holdfast.server.sealing import Sealing
-from holdfast.server.service.checks import FailedCheck
-from holdfast.server.service.keep_alive import KeepAlive
-from holdfast.server.service.links import LinkMonitor
 from holdfast.server.service.members import MemberHealth
-from holdfast.server.service.metrics import ServiceCollector
 from holdfast.server.service.monitor import ServiceMonitor
+from holdfast.server.service.node_health import NodeHealth
 from holdfast.server.settings.comparison import SettingsComparison
 from holdfast.server.settings.copies import export_settings
 from holdfast.server.settings.initial import find_ignored
@@ -153,9 +147,7 @@ from holdfast.server.workers.service import NodeParts
 from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Record
-from holdfast.storage.inconsistency import (
-    Inconsistency,
-)
+from holdfast.storage.inconsistency import Inconsistency
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.rocksdb_home import RocksHome
 from holdfast.storage.transaction import Transaction
@@ -578,29 +570,31 @@ class Node:
 
     def _watch_service(self, guards: Guards) -> None:
         """Set up the summary of this node's service."""
-        self._links = LinkMonitor(self._consensus, self._network)
-        self._service: ServiceMonitor = ServiceMonitor(
-            state=self._health_state,
+        self._node_health: NodeHealth = NodeHealth(
+            self._config.node_id,
+            consensus=self._consensus,
+            network=self._network,
+            seal=self._seal,
+            sealing=self._sealing,
+            replication=self._replication,
+            clock_sync=self._clock_sync,
+            import_status=self._import_status,
             probe=self._core.probe,
             guards=guards,
+            other_checks=(self._certificates.failures, self._snapshots.failures, self._lone_founder.failures),
             confirm_audit_outage=self._auditing.confirm_outage,
-            reaches_leader=self._links.reaches_leader,
+            is_stopping=lambda: self._is_stopping,
+            set_keep_alive=self._set_keep_alive,
             on_change=self._service_changed,
+            runtime=self._runtime,
         )
-        self._keep_alive = KeepAlive(self._service.summarize, self._set_keep_alive, self._runtime.monotonic)
-        self._loops.append(self._leader_loop("keep-alive", self._keep_alive.step, rest=self._keep_alive.rest))
-        self._loops.append(self._leader_loop("links", self._links.step))
-        for name, probe in self._service.probes.items():
-            self._loops.append(self._leader_loop(name, probe.step, rest=probe.rest))
-        self._metrics.add_collector(ServiceCollector(self._service.summarize, self._failed_checks))
-
-    def _failed_checks(self) -> tuple[FailedCheck, ...]:
-        backups = self._snapshots.failures()
-        return (*self._links.failures(), *self._certificates.failures(), *backups, *self._lone_founder.failures())
+        self._service: ServiceMonitor = self._node_health.monitor
+        self._loops += self._node_health.loops(self._leader_loop)
+        self._metrics.add_collector(self._node_health.collector)
 
     def _service_changed(self) -> None:
         self._grpc_health.refresh()
-        self._keep_alive.refresh()
+        self._node_health.keep_alive.refresh()
 
     def _set_keep_alive(self, is_enabled: bool) -> None:  # noqa: FBT001 - a setter
         self._ports.set_keep_alive(is_enabled)
@@ -649,7 +643,7 @@ class Node:
                 initialization_advice=self._initialization.advise,
                 join_problem=lambda: self._automatic_join.problem,
                 seconds_until_seal=self._sealing.seconds_until_seal,
-                failed_checks=self._failed_checks,
+                failed_checks=lambda: self._node_health.failed_checks(),  # built later
                 runtime=self._local_runtime,
             ).mounts(),
             *ServiceStatusPaths(
@@ -793,45 +787,11 @@ class Node:
             watches=len(self._watches),
         )
 
-    def _health_state(self) -> HealthState:
-        self._sealing.check()
-        if self._is_stopping:
-            return HealthState.STOPPING
-        return state_of(
-            self._consensus,
-            initialized=self._seal.initialized,
-            sealed=self._seal.sealed,
-            secondary=self._replication.state_tracker.closed,
-            importing=self._import_status.get_state() == Phase.IMPORTING,
-        )
-
     def _member_status(self) -> MemberStatus:
-        service = self._service.summarize()
-        reason = "" if service.ready else service.reason_code
-        return MemberStatus(
-            sealed=self._seal.sealed,
-            version=holdfast.__version__,
-            unready_reason=reason,
-            settings=self._digests,
-            primary_audited=self._replication.reporter.primary_audited,
-            failed_checks=self._failed_checks(),
-        )
+        return self._node_health.member_status(self._digests)
 
     def _health(self) -> HealthReport:
-        service = self._service.summarize()
-        return HealthReport(
-            state=service.state,
-            reason=service.reason_code,
-            node_id=self._config.node_id,
-            version=holdfast.__version__,
-            leader_id=self._consensus.leader_id(),
-            dr_mode=self._replication.state_tracker.role(Mode.DR),
-            performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
-            drill=self._replication.in_drill(),
-            clock_skew_ms=self._clock_sync.skew_ms(self._config.node_id),
-            primary=primary_health(self._replication),
-            round_trip_ms=self._clock_sync.round_trip_ms,
-        )
+        return self._node_health.report()
 
     def _state_replaced(self, keys_replaced: bool) -> None:  # noqa: FBT001 - a listener's form
         """Invalidate cached state after a restore or snapshot install, and seal if the keys were replaced."""
@@ -1005,7 +965,7 @@ class Node:
     async def _wait_for_load_balancers(self) -> None:
         """Keep serving for `shutdown_delay`, while load balancers notice the failing health check and clients move."""
         if (delay_s := shutdown_delay_s(self._config)) and not self.sealed:
-            self._keep_alive.refresh()
+            self._node_health.keep_alive.refresh()
             await self.hand_over()  # otherwise no node would pass a health check that only the leader passes
             await asyncio.sleep(delay_s)
 

@@ -1,0 +1,130 @@
+"""Assembles a node's service checks, and reports their result to health checks and to the leader."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+
+import holdfast
+from holdfast.cluster.leader_loop import LeaderLoop
+from holdfast.cluster.peer.network import PeerNetwork
+from holdfast.cluster.raft.consensus import Consensus
+from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal.seal import SealManager
+from holdfast.core.assembly import Guards
+from holdfast.core.imports.state import Phase
+from holdfast.core.pipeline.probe import Probe
+from holdfast.gateways.common.health import HealthReport, HealthState, state_of
+from holdfast.server.clock_sync import ClockSync
+from holdfast.server.import_status import ImportStatus
+from holdfast.server.members.member_status import MemberStatus
+from holdfast.server.replication.node_replication import NodeReplication
+from holdfast.server.replication.status import primary_health
+from holdfast.server.sealing import Sealing
+from holdfast.server.service.checks import FailedCheck
+from holdfast.server.service.keep_alive import KeepAlive
+from holdfast.server.service.links import LinkMonitor
+from holdfast.server.service.metrics import ServiceCollector
+from holdfast.server.service.monitor import ServiceMonitor
+
+
+class NodeHealth:
+    """The parts.
+
+    other_checks: each returns the failed checks of another component.
+    on_change: called when a probe's result has changed.
+    """
+
+    def __init__(
+        self,
+        node_id: str,
+        *,
+        consensus: Consensus,
+        network: PeerNetwork,
+        seal: SealManager,
+        sealing: Sealing,
+        replication: NodeReplication,
+        clock_sync: ClockSync,
+        import_status: ImportStatus,
+        probe: Probe,
+        guards: Guards,
+        other_checks: Sequence[Callable[[], Sequence[FailedCheck]]],
+        confirm_audit_outage: Callable[[], Awaitable[bool]],
+        is_stopping: Callable[[], bool],
+        set_keep_alive: Callable[[bool], None],
+        on_change: Callable[[], None],
+        runtime: Runtime,
+    ) -> None:
+        self._node_id = node_id
+        self._consensus = consensus
+        self._seal = seal
+        self._sealing = sealing
+        self._replication = replication
+        self._clock_sync = clock_sync
+        self._import_status = import_status
+        self._is_stopping = is_stopping
+        self._links = LinkMonitor(consensus, network)
+        self._checks = (self._links.failures, *other_checks)
+        self.monitor = ServiceMonitor(
+            state=self._state,
+            probe=probe,
+            guards=guards,
+            confirm_audit_outage=confirm_audit_outage,
+            reaches_leader=self._links.reaches_leader,
+            on_change=on_change,
+        )
+        self.keep_alive = KeepAlive(self.monitor.summarize, set_keep_alive, runtime.monotonic)
+        self.collector = ServiceCollector(self.monitor.summarize, self.failed_checks)
+
+    def loops(self, loop: Callable[..., LeaderLoop]) -> list[LeaderLoop]:
+        """Return the background loops, which run on every node."""
+        return [
+            loop("keep-alive", self.keep_alive.step, rest=self.keep_alive.rest),
+            loop("links", self._links.step),
+            *(loop(name, probe.step, rest=probe.rest) for name, probe in self.monitor.probes.items()),
+        ]
+
+    def failed_checks(self) -> tuple[FailedCheck, ...]:
+        """Return the failures that need an operator, but do not affect readiness."""
+        return tuple(failure for check in self._checks for failure in check())
+
+    def report(self) -> HealthReport:
+        """Return the response to a health check."""
+        service = self.monitor.summarize()
+        return HealthReport(
+            state=service.state,
+            reason=service.reason_code,
+            node_id=self._node_id,
+            version=holdfast.__version__,
+            leader_id=self._consensus.leader_id(),
+            dr_mode=self._replication.state_tracker.role(Mode.DR),
+            performance_mode=self._replication.state_tracker.role(Mode.PERFORMANCE),
+            drill=self._replication.in_drill(),
+            clock_skew_ms=self._clock_sync.skew_ms(self._node_id),
+            primary=primary_health(self._replication),
+            round_trip_ms=self._clock_sync.round_trip_ms,
+        )
+
+    def member_status(self, setting_digests: dict[str, bytes]) -> MemberStatus:
+        """Return the response to another member's query."""
+        service = self.monitor.summarize()
+        return MemberStatus(
+            sealed=self._seal.sealed,
+            version=holdfast.__version__,
+            unready_reason="" if service.ready else service.reason_code,
+            settings=setting_digests,
+            primary_audited=self._replication.reporter.primary_audited,
+            failed_checks=self.failed_checks(),
+        )
+
+    def _state(self) -> HealthState:
+        self._sealing.check()
+        if self._is_stopping():
+            return HealthState.STOPPING
+        return state_of(
+            self._consensus,
+            initialized=self._seal.initialized,
+            sealed=self._seal.sealed,
+            secondary=self._replication.state_tracker.closed,
+            importing=self._import_status.get_state() == Phase.IMPORTING,
+        )
