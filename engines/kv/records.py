@@ -276,7 +276,9 @@ class CachedSecret:
         key = number, data is None
         if (derived := self._derived.get(key)) is None:
             derived = self._derived[key] = {"metadata": version_metadata(self.secret, number)}
-            if number == self.secret.current:
+            if len(self.secret.versions) == 1:
+                derived[OTHER_VERSIONS] = ()
+            elif number == self.secret.current:
                 derived[OTHER_VERSIONS] = _select_other_versions(self.secret, number)
         return Response(data={"data": data, "metadata": derived["metadata"].copy()}, derived=derived)
 
