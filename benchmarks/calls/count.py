@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import math
 import os
 import signal
 import tempfile
@@ -27,6 +28,7 @@ READS = 2000
 CallCounts = Mapping[str, float]
 """Calls per request, by `module:function`."""
 
+_SAMPLES = 5
 _APPLICATIONS = 50
 _HTTP2_CONNECTIONS = 8
 _ACKNOWLEDGE_S = 30.0
@@ -36,6 +38,11 @@ _RAFT_MODULES = ("holdfast.cluster.raft.", "holdfast.cluster.peer.", "pysyncobj.
 def outside_raft(counts: CallCounts) -> CallCounts:
     """Omit the functions of Raft and its transport. The storage and library functions that they call remain."""
     return {name: calls for name, calls in counts.items() if not name.startswith(_RAFT_MODULES)}
+
+
+def median_sample(samples: Sequence[CallCounts]) -> CallCounts:
+    """Return the sample with the median total. An occasional job, such as counting the records, inflates only a few."""
+    return sorted(samples, key=lambda counts: sum(outside_raft(counts).values()))[len(samples) // 2]
 
 
 def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, CallCounts]:
@@ -77,12 +84,20 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
 def _count(
     cluster: HttpCluster, directory: Path, connections: Sequence[Connection], requests: Sequence[Call]
 ) -> CallCounts:
+    size = math.ceil(len(requests) / _SAMPLES)
     with contextlib.ExitStack() as stack:
         for connection in connections:
             stack.enter_context(contextlib.closing(connection)).open()
-        _signal_nodes(cluster, directory, signal.SIGUSR1)
-        result = run_closed_loop(connections, iter(requests), IN_FLIGHT)
-        counts = _signal_nodes(cluster, directory, signal.SIGUSR2)
+        parts = [requests[start : start + size] for start in range(0, len(requests), size)]
+        return median_sample([_count_sample(cluster, directory, connections, part) for part in parts])
+
+
+def _count_sample(
+    cluster: HttpCluster, directory: Path, connections: Sequence[Connection], requests: Sequence[Call]
+) -> CallCounts:
+    _signal_nodes(cluster, directory, signal.SIGUSR1)
+    result = run_closed_loop(connections, iter(requests), IN_FLIGHT)
+    counts = _signal_nodes(cluster, directory, signal.SIGUSR2)
     if result.failed:
         raise ServerError(f"{cluster.name} failed requests while counting its calls: {dict(result.failures)}")
     return {name: calls / result.operations for name, calls in counts.items()}

@@ -3,7 +3,7 @@
 import pytest
 from click.testing import CliRunner
 
-from holdfast.benchmarks.calls import budget, command
+from holdfast.benchmarks.calls import budget, command, count
 
 
 @pytest.mark.parametrize(("median", "exit_code", "row"), [(102, 0, "1.020 | **pass**"), (104, 1, "1.040 | **FAIL**")])
@@ -19,3 +19,9 @@ def test_growth_beyond_the_budget_fails(monkeypatch, median, exit_code, row):
     result = CliRunner().invoke(command.calls, ["--check"])
     assert result.exit_code == exit_code
     assert row in result.output
+
+
+def test_occasional_background_job_is_not_counted_but_a_regular_one_is():
+    regular = {"holdfast.core:handle": 100, "holdfast.core:collect": 2}
+    with_scan = {**regular, "holdfast.core:scan": 30}
+    assert count.median_sample([with_scan, regular, with_scan, regular, regular]) == regular
