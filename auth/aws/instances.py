@@ -21,6 +21,7 @@ from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathS
 from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.periodic import Attempt, run_directly
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.replicas import lacks_primary
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import NotFound
 
@@ -110,7 +111,7 @@ async def admit(
         created=at if before is None else before.created,
         closed=once or value == "",
     )
-    view.put(f"instances/{document.instance_id}", msgspec.msgpack.encode(seen))
+    _save(view, document.instance_id, seen, before)
     return "" if seen.closed else new_nonce
 
 
@@ -120,7 +121,16 @@ async def extend(view: StorageView, instance_id: str, now: datetime, max_ttl_s: 
     if seen is None:
         raise LoginRejected("the instance is not in the identity access list")
     extended = msgspec.structs.replace(seen, updated=at, expires_at=at + max(seen.expires_at - seen.updated, max_ttl_s))
-    view.put(f"instances/{instance_id}", msgspec.msgpack.encode(extended))
+    _save(view, instance_id, extended, seen)
+
+
+def _save(view: StorageView, instance_id: str, entry: Seen, before: Seen | None) -> None:
+    """Store an entry. A secondary without its primary skips a mere extension, which would fail the request."""
+    if before is not None and lacks_primary(view):
+        unextended = msgspec.structs.replace(entry, updated=before.updated, expires_at=before.expires_at)
+        if unextended == before:
+            return
+    view.put(f"instances/{instance_id}", msgspec.msgpack.encode(entry))
 
 
 async def sweep(view: StorageView, after: str, ended_before: float, attempt: Attempt = run_directly) -> str:

@@ -15,13 +15,14 @@ from support.samples.gcp import ENGINE
 from support.virtual_time import virtual
 
 from holdfast.auth import github, ldap
+from holdfast.auth.aws import AwsMethod, api, documents
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.common import jwt_keys
 from holdfast.auth.common.jwt_keys import FRESH_S
 from holdfast.auth.common.ldap_search import Person
 from holdfast.auth.gcp import GcpMethod
 from holdfast.auth.jwt import JwtMethod
-from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable, Unreachable
 
 pytestmark = pytest.mark.loopback_only
 
@@ -76,6 +77,38 @@ async def test_signing_keys_and_lookups_are_stored_locally() -> None:
 
 
 @virtual
+async def test_known_ec2_instance_logs_in_and_renews(monkeypatch: pytest.MonkeyPatch) -> None:
+    def verify_document(data, _certificates):
+        instance_id, started = data["pkcs7"].split()
+        return documents.Document(instance_id, "1", "eu-west-1", "ami-1", started)
+
+    monkeypatch.setattr(documents, "verify_document", verify_document)
+    monkeypatch.setattr(api, "instance", lambda _, name: api.Instance(name, "1", "ami-1", "", "", ""))
+    async with primary_and_secondary(AwsMethod()) as (primary, secondary):
+        await primary.ask("update", "sys/auth/aws", {"type": "aws"})
+        config = {"endpoint": "http://127.0.0.1:1", "access_key": "a", "secret_key": "s"}
+        await primary.ask("update", "auth/aws/config/client", config)
+        role = {"auth_type": "ec2", "bound_ami_id": "ami-1", "allow_instance_migration": True}
+        await primary.ask("update", "auth/aws/role/web", role)
+        await secondary.catch_up(primary)
+        login = {"role": "web", "pkcs7": "i-1 2026-01-01", "nonce": "n"}
+        token = await secondary.token_by("auth/aws/login", login, token="")
+        await lose(primary, secondary)
+
+        await secondary.auth("auth/token/renew-self", token=token)
+        await secondary.auth("auth/aws/login", login, token="")
+        with pytest.raises(Unauthenticated):
+            await secondary.auth("auth/aws/login", login | {"nonce": "other"}, token="")
+        for unused_document in ("i-2 2026-01-01", "i-1 2026-01-02"):  # another cluster could accept it too
+            with pytest.raises(Unavailable):
+                await secondary.auth("auth/aws/login", login | {"pkcs7": unused_document}, token="")
+
+
+def unreachable(*_: object) -> None:
+    raise Unreachable("the provider is down")
+
+
+@virtual
 async def test_local_groups_apply_until_the_primary_records_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(github, "member", lambda _url, _organization, team: github.Member("ada", (team,), 1))
     async with primary_and_secondary(github.GithubMethod()) as (primary, secondary):
@@ -89,6 +122,7 @@ async def test_local_groups_apply_until_the_primary_records_others(monkeypatch: 
         secondary.reconnect(primary)
         await primary.auth("auth/github/login", {"token": "other"}, token="")
         await secondary.catch_up(primary)
+        monkeypatch.setattr(github, "member", unreachable)
         with pytest.raises(FailedPrecondition):
             await secondary.auth("auth/token/renew-self", token=token)
 
