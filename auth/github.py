@@ -3,11 +3,11 @@
 config         the organization and the URL of GitHub's API
 teams/<name>   a team's policies, at `map/teams/<name>`; "default" applies to all members
 users/<name>   a user's policies, at `map/users/<name>`
-seen/<name>    a user's teams at the last login, used for token renewal
+seen/<name>    a user's last known teams, for renewals that cannot ask GitHub
 names/<id>     an account's name at its last login, so that a renamed account keeps its entity
 ids/<name>     the account that last logged in under a name
 
-The access token is sent to GitHub and never stored.
+The access token is stored in the entry of the login's token, so that each renewal can ask GitHub again.
 """
 
 from __future__ import annotations
@@ -21,12 +21,13 @@ from urllib.parse import quote
 import msgspec
 
 from holdfast.auth.common import observations
-from holdfast.auth.common.http_client import check_http_url, fetch
+from holdfast.auth.common.http_client import UnexpectedStatus, check_http_url, fetch
 from holdfast.auth.common.policy_mappings import Entries, Entry, load, load_seen, policies_of, save_seen
 from holdfast.auth.common.rejections import LoginRejected, check_network, login_path
 from holdfast.auth.common.roles import deprecated_fields
 from holdfast.auth.common.settings import Settings
 from holdfast.common.insecure import url_risks
+from holdfast.core.outbound.fallbacks import Fallback
 from holdfast.core.plugin import (
     Field,
     HandlerContext,
@@ -43,7 +44,7 @@ from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.imported import imported_groups
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
-from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
+from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unreachable
 
 PAGES_MAX = 25
 """The number of pages, of 100 organizations or teams each, that are read at most."""
@@ -53,7 +54,13 @@ _WHO = "GitHub"
 _DEPRECATED_NAMES = {"token_ttl": "ttl", "token_max_ttl": "max_ttl"}
 _ACCOUNT_ID = ":account_id"
 """The key under which a login stores the numeric GitHub account ID (in `Login.known`)."""
+_ACCESS_TOKEN = ":access_token"  # noqa: S105
+"""The key of the login's access token. Tokens that releases up to 0.6.0 issued or imported lack it."""
+_BASE_URL = ":base_url"
+"""The key of the only API to which that access token may be sent."""
 _PUBLIC_API = "https://api.github.com"
+
+_LAST_TEAMS = Fallback("config", "renewals use the last known teams, and do not check the membership")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -165,20 +172,42 @@ class GithubMethod:
             async for finding in mappings.diagnose(view):
                 yield finding
 
-    async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """Re-evaluate a login for token renewal, with the current policies of the teams at the last login."""
-        config, name = await _SETTINGS.find(view), metadata.get("username", "")
-        seen = await load_seen(view, name.lower()) if name else None
-        teams = imported_groups(metadata) if seen is None else seen.groups
-        if config is None or teams is None or metadata.get("org") != config.organization:
+    async def login_of_holder(
+        self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
+    ) -> Login | None:
+        """Re-evaluate a login for token renewal, with the holder's current memberships if GitHub can be asked."""
+        config = await _SETTINGS.find(view)
+        name = metadata.get("username", "")
+        if config is None or not name or metadata.get("org") != config.organization:
             return None
         if (
             _ACCOUNT_ID in metadata
             and await observations.get(view, f"ids/{name.lower()}") != metadata[_ACCOUNT_ID].encode()
         ):
-            return None  # the name, and the teams recorded under it, now belong to another account
+            return None  # the name, its entity and the teams recorded under it now belong to another account
+        if _ACCESS_TOKEN in metadata:
+            if _api_url(metadata.get(_BASE_URL, "")) != config.base_url:
+                return None  # the holder did not entrust the access token to this server
+            with _LAST_TEAMS.if_unreachable():
+                return await _check_membership(ctx, view, config, name, metadata[_ACCESS_TOKEN])
+        seen = await load_seen(view, name.lower())
+        teams = imported_groups(metadata) if seen is None else seen.groups
+        if teams is None:
+            return None
         login = await _login_of(view, config, Member(name, teams))
-        return msgspec.structs.replace(login, groups=None) if seen is None else login
+        return msgspec.structs.replace(login, groups=None)  # only current information changes external groups
+
+
+async def _check_membership(
+    ctx: HandlerContext, view: StorageView, config: Config, name: str, access_token: str
+) -> Login | None:
+    """Return the login that an access token would get now, or None. name: its owner's name at the login."""
+    membership = await ctx.compute(member, config.base_url, config.organization_id, access_token)
+    if membership is None or not membership.login:
+        return None
+    if membership.login.lower() == name.lower():  # only a login records whose a new name is
+        await save_seen(view, name.lower(), membership.teams)
+    return await _login_of(view, config, membership)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:
@@ -192,7 +221,8 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
     await save_seen(view, membership.login.lower(), membership.teams)
     login = await _login_of(view, config, membership)
     previous_names = await _record_name(view, membership)
-    return msgspec.structs.replace(login, other_aliases=previous_names, known={_ACCOUNT_ID: str(membership.id)})
+    known = {_ACCOUNT_ID: str(membership.id), _ACCESS_TOKEN: ctx.data["token"], _BASE_URL: config.base_url}
+    return msgspec.structs.replace(login, other_aliases=previous_names, known=known)
 
 
 async def _record_name(view: StorageView, found: Member) -> tuple[str, ...]:
@@ -256,7 +286,13 @@ def _get(url: str, token: str) -> Any:
     headers = [("Accept", "application/vnd.github+json"), ("User-Agent", "holdfast")]
     if token:
         headers.append(("Authorization", f"Bearer {token}"))
-    response = fetch(_WHO, url, "", b"", headers, (401, 403, 404))
+    try:
+        response = fetch(_WHO, url, "", b"", headers, (401, 403, 404))
+    except Unreachable as error:
+        if isinstance(error.__cause__, UnexpectedStatus) and error.__cause__.status == 429:
+            # Not an outage: each account has its own rate limit, which a former member could keep exhausted.
+            raise Rejected(f"{_WHO} is throttling requests: retry later") from None
+        raise
     try:
         return None if response is None else json.loads(response)
     except (ValueError, RecursionError):
@@ -273,8 +309,12 @@ def organization_id(base_url: str, name: str) -> int:
     return int(organization["id"])
 
 
+def _api_url(base_url: str) -> str:
+    return (base_url or _PUBLIC_API).rstrip("/")
+
+
 async def _config_from_request(ctx: HandlerContext, view: StorageView, before: Config | None) -> Config:  # noqa: ARG001
-    base_url = check_http_url(ctx.data["base_url"] or _PUBLIC_API, "base_url").rstrip("/")
+    base_url = check_http_url(_api_url(ctx.data["base_url"]), "base_url")
     name = ctx.data["organization"]
     org_id = ctx.data["organization_id"]
     if not org_id and before is not None and (before.organization, before.base_url) == (name, base_url):

@@ -191,7 +191,7 @@ def _accepted_body(who: str, response: http.Response, rejections: Container[int]
     if response.status == 403 and (
         _GOOGLE_THROTTLING.search(response.body) or _GITHUB_THROTTLING.search(response.body)
     ):
-        raise Unreachable(f"{who} is throttling requests: retry later")
+        raise Unreachable(f"{who} is throttling requests: retry later") from UnexpectedStatus(429)
     if response.status in rejections:
         return response.body if told else None
     message = f"{who} returned {describe_codes(response.status, parse_error(response.body))}"

@@ -1,5 +1,6 @@
 """Corrections of AppRole, EC2, GitHub and RADIUS logins."""
 
+from holdfast.client.upgrade.checks import mounts
 from holdfast.client.upgrade.corrections.declaration import Correction
 
 CORRECTIONS = (
@@ -17,6 +18,23 @@ CORRECTIONS = (
         action="",
         reason="Vault",
         check="your RADIUS server",
+    ),
+    Correction(
+        area="GitHub renewals",
+        change="A [GitHub login](../auth-methods/ldap.md#github) stores its access token, as in Vault, and each renewal"
+        " checks it and its owner's memberships. **Former members of the organization or a team could renew their"
+        " tokens**",
+        action="Revoke the tokens of former members, and all periodic ones: tokens from before the upgrade still renew"
+        " without the check",
+        reason="security",
+        check=mounts("auth/github"),
+    ),
+    Correction(
+        area="EC2 logins on a secondary",
+        change="While the primary is unreachable, a known instance can renew its tokens and log in with its nonce",
+        action="",
+        reason="safety",
+        check="the outages of your primary",
     ),
     Correction(
         area="GitHub rate limits",

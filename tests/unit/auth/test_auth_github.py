@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
+from support.node.attention import attention_items
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.github import GithubMethod, member
@@ -20,6 +21,7 @@ class GitHub:
     """people: login, organisations and teams by token."""
 
     url: str
+    error: tuple[int, bytes] | None = None
 
     def __init__(self) -> None:
         dev, ops = {"name": "Dev Team", "slug": "dev-team"}, {"name": "ops", "slug": "ops"}
@@ -29,6 +31,8 @@ class GitHub:
         }
 
     def answer(self, asked: ReceivedRequest) -> tuple[int, bytes]:
+        if self.error:
+            return self.error
         path, _, query = asked.path.partition("?")
         if path.startswith("/orgs/"):
             found = [one for one in (ACME, OTHER) if one["login"] == path.removeprefix("/orgs/")]
@@ -154,3 +158,97 @@ def test_throttling_is_not_reported_as_an_invalid_token(message: str) -> None:
     body = json.dumps({"message": message}).encode()
     with stub_http_server(lambda _: (403, body)) as url, pytest.raises(Unavailable, match="retry later"):
         member(url, 7, "ghp_ada")
+
+
+async def renew(node: CoreNode, auth: dict[str, Any]) -> dict[str, Any]:
+    return await node.auth("auth/token/renew-self", token=auth["client_token"])
+
+
+async def count_fallbacks(node: CoreNode) -> int:
+    return sum(item["reason"] == "fallback" for item in await attention_items(node))
+
+
+@pytest.mark.parametrize(
+    "people",
+    [{"ghp_ada": ("Ada", [OTHER], [])}, {"ghp_ada": ("Ada", [ACME], [])}, {}],
+    ids=["organization", "team", "access token"],
+)
+async def test_renewal_fails_after_a_loss_at_github(github: GitHub, people: dict[str, Any]) -> None:
+    node = await node_with(github)
+    auth = await login(node, "ghp_ada")
+    await renew(node, auth)
+    github.people = people
+    with pytest.raises(FailedPrecondition):
+        await renew(node, auth)
+    with pytest.raises(FailedPrecondition):
+        await node.auth("auth/token/renew-accessor", {"accessor": auth["accessor"]})
+
+
+@pytest.mark.parametrize("name", ["Ada", "Lovelace"])
+async def test_renewal_ends_a_group_membership_and_an_outage_does_not_restore_it(github: GitHub, name: str) -> None:
+    node = await node_with(github)
+    await node.ask("delete", "auth/github/map/teams/dev-team")
+    accessor = (await node.ask("read", "sys/auth"))["github/"]["accessor"]
+    group = await node.ask("update", "identity/group", {"type": "external", "policies": "admin"})
+    alias = {"name": "dev-team", "mount_accessor": accessor, "canonical_id": group["id"]}
+    await node.ask("update", "identity/group-alias", alias)
+    auth = await login(node, "ghp_ada")
+    assert "admin" in (await renew(node, auth))["policies"]
+    github.people["ghp_ada"] = (name, [ACME], [])
+    assert "admin" not in (await renew(node, auth))["policies"]
+    github.error = (503, b"")
+    assert "admin" not in (await renew(node, auth))["policies"]
+
+
+async def test_renewal_during_an_outage_uses_the_last_teams_and_is_reported(github: GitHub) -> None:
+    node = await node_with(github)
+    auth = await login(node, "ghp_ada")
+    github.error = (503, b"")
+    assert "dev" in (await renew(node, auth))["policies"]
+    assert await count_fallbacks(node) == 1
+    github.error = None
+    await renew(node, auth)
+    assert await count_fallbacks(node) == 0
+
+
+@pytest.mark.parametrize("error", [(429, b""), (403, b"API rate limit exceeded"), (400, b""), (200, b"no")])
+async def test_rate_limits_and_invalid_responses_start_no_fallback(github: GitHub, error: tuple[int, bytes]) -> None:
+    node = await node_with(github)
+    auth = await login(node, "ghp_ada")
+    github.error = error
+    for _ in range(12):  # more failures than open a breaker
+        with pytest.raises(Unavailable):
+            await renew(node, auth)
+    github.error = None
+    await renew(node, auth)
+    assert await count_fallbacks(node) == 0
+
+
+async def test_access_token_is_neither_returned_nor_sent_to_another_server(github: GitHub) -> None:
+    node = await node_with(github)
+    with capture_logs() as logs:
+        auth = await login(node, "ghp_ada")
+        lookup = await node.ask("read", "auth/token/lookup-self", token=auth["client_token"])
+        entity = await node.ask("read", f"identity/entity/id/{auth['entity_id']}")
+        assert "ghp_ada" not in repr((auth, lookup, entity, await renew(node, auth), logs))
+    received: list[ReceivedRequest] = []
+    with stub_http_server(lambda request: received.append(request) or github.answer(request)) as url:
+        await node.ask("update", "auth/github/config", {"base_url": url, "organization_id": 7})
+        with pytest.raises(FailedPrecondition):
+            await renew(node, auth)
+    assert not received
+
+
+async def test_token_without_a_stored_access_token_renews_with_the_last_teams(
+    github: GitHub, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node = await node_with(github)
+    with monkeypatch.context() as patch:
+        patch.setattr("holdfast.auth.github._ACCESS_TOKEN", ":unused")
+        patch.setattr("holdfast.auth.github._BASE_URL", ":unused")
+        auth = await login(node, "ghp_ada")
+    github.people["ghp_ada"] = ("Ada", [ACME], [])
+    await renew(node, auth)
+    await login(node, "ghp_ada")
+    with pytest.raises(FailedPrecondition):
+        await renew(node, auth)

@@ -47,6 +47,8 @@ class Logins:
         internal = lease_auth.get("internal_data") or {}
         login = {**(lease_auth.get("metadata") or {}), **internal}
         facts = _aws_facts(login) if method == "aws" else {}
+        if method == "github" and internal.get("token"):  # `auth/github.py` reads these keys
+            facts = {":access_token": internal["token"], ":base_url": self._github_url}
         if key := _ROLE_KEYS.get(method):
             name = facts[key] = str(internal.get("role_name") or login.get(key, "")).lower()
             if scope.has_failed(ROLE, name) or scope.has_failed(USER, name):
@@ -55,6 +57,12 @@ class Logins:
             # Vault does not record a login's groups. Those whose policies the token has reproduce its policies.
             facts[_GROUPS] = json.dumps([name for name, mapped in self._groups.items() if mapped.issubset(policies)])
         return facts
+
+    @cached_property
+    def _github_url(self) -> str:
+        """The configured URL of GitHub's API, or "" for the default."""
+        config = self._scope.records.peek.optional_json("config") or {}
+        return str(config.get("base_url") or "")
 
     @cached_property
     def _groups(self) -> dict[str, set[str]]:

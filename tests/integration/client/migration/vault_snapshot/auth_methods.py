@@ -75,6 +75,7 @@ class Providers:
 
     def __init__(self) -> None:
         self.url = self.aws_url = self.tag = ""
+        self.is_member = True
 
     def respond(self, request: ReceivedRequest) -> tuple[int, bytes]:
         if "tokenreviews" in request.path and request.headers["Authorization"] != "Bearer reviewer":
@@ -87,7 +88,7 @@ class Providers:
             },
             "/api/v1/namespaces/shop": {"metadata": {"name": "shop", "labels": {"tier": "web"}}},
             "/user": {"login": "Ada", "id": 1},
-            "/user/orgs": [organization],
+            "/user/orgs": [organization] if self.is_member else [],
             "/user/teams": [{"name": "Dev Team", "slug": "dev-team", "organization": organization}],
         }
         return 200, json.dumps(documents[request.path.partition("?")[0]]).encode()
@@ -312,6 +313,13 @@ class TestAuthMethods:
         assert response.ok, response.text
         for field in ("entity_id", "policies", "lease_duration"):
             assert response.json()["auth"][field] == held["issued"][name][field], field
+
+    def test_an_old_github_token_is_not_renewed_after_its_owner_leaves(
+        self, cluster: Api, held: Any, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        monkeypatch.setattr(held["providers"], "is_member", False)
+        token = held["issued"]["github"]["client_token"]
+        assert not cluster.request("POST", "auth/token/renew-self", token=token).ok
 
     def test_secret_id_limits_are_preserved(self, cluster: Api, vault: RaftVault, held: Any) -> None:
         limited = held["approle"]["limited"]
