@@ -8,13 +8,14 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, directory
-from holdfast.core.identity.directory import Directory, default_name, new_id
+from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount
+from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID
+from holdfast.core.plugin.replicas import is_served_elsewhere
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 _FIELDS: Mapping[str, Field] = {
@@ -26,6 +27,11 @@ _FIELDS: Mapping[str, Field] = {
     "entity_id": Text("Deprecated name for canonical_id.", deprecated="canonical_id", refers_to=ENTITY_ID),
     "custom_metadata": fields.IdentityMetadata("Custom metadata of the alias, as string key-value pairs."),
 }
+
+_SHARED = (
+    "the mount is local, but this alias applies in every cluster that has no alias of its own with this name: if the"
+    " name can belong to different users, delete the alias, and let a login create one for its cluster"
+)
 
 
 def alias_paths() -> Sequence[PathSpec]:
@@ -71,7 +77,7 @@ async def _read(ctx: HandlerContext, view: StorageView) -> Response:
 
 
 async def _write(ctx: HandlerContext, view: StorageView) -> Response:
-    entities = directory(view)
+    entities = await directory_for_mount(ctx, view, ctx.data["mount_accessor"])
     id_ = ctx.fields.get("id") or ctx.data.get("id", "")
     name, accessor = ctx.data["name"], ctx.data["mount_accessor"]
     if id_:
@@ -97,8 +103,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     changes: dict[str, Any] = {"updated": ctx.now}
     if name:
         changes["name"] = name
-    if accessor:
-        changes["mount_accessor"] = accessor
+    if accessor not in ("", alias.mount_accessor):
+        changes |= {"mount_accessor": accessor, "site": msgspec.UNSET}
     if existing is None:
         changes["custom_metadata_written"] = True
     if ctx.data["custom_metadata"] not in (None, alias.custom_metadata):
@@ -107,12 +113,22 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     alias = msgspec.structs.replace(alias, **changes)
     if existing is not None:
         await effects.authorize_alias_write(ctx, effects.WRITE_ENTITY_ALIAS, existing.id)
+        if (alias.mount_accessor, alias.name) != (existing.mount_accessor, existing.name):
+            await _check_name_is_free(await directory_for_mount(ctx, view, alias.mount_accessor), alias)
     canonical_id = ctx.data["canonical_id"] or ctx.data["entity_id"]
     is_unchanged = existing is not None and msgspec.structs.replace(existing, updated=ctx.now) == alias
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
         return Response()
     entity = await _put(ctx, entities, owner, alias, canonical_id)
-    return Response(data={"id": alias.id, "canonical_id": entity.id})
+    is_shared = entities.site and not alias.site and await is_served_elsewhere(view)
+    return Response(data={"id": alias.id, "canonical_id": entity.id}, warnings=(_SHARED,) if is_shared else ())
+
+
+async def _check_name_is_free(entities: Directory, alias: Alias) -> None:
+    """Raise AlreadyExists if a site's own alias would hide a shared one. The index keeps those apart."""
+    applies_here = entities.site and alias.site in (entities.site, msgspec.UNSET)
+    if applies_here and await entities.entity_of_alias(alias.mount_accessor, alias.name) is not None:
+        raise AlreadyExists(f"{ALIAS_TAKEN}: choose another name, or update the existing one")
 
 
 async def _put(

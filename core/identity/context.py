@@ -10,12 +10,14 @@ from contextlib import AbstractContextManager
 from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.sites import site_of
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table_in
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.names import sorted_names
 from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.view import View, transaction_of
 
 IDENTITY_NAME = "identity"
 
@@ -73,6 +75,14 @@ def store_of(view: StorageView, name: str = "") -> StorageView:
 def directory(view: StorageView) -> Directory:
     """Return the identity store."""
     return Directory(store_of(view))
+
+
+async def directory_for_mount(ctx: HandlerContext, view: StorageView, accessor: str) -> Directory:
+    """Return the identity store as this cluster's logins to a mount see it."""
+    for mount in (await mounts(view)).mounts.values():
+        if mount.local and mount.accessor == accessor and isinstance(view, View):
+            return Directory(store_of(view), await site_of(transaction_of(view), ctx.scope, mount))
+    return directory(view)
 
 
 async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:

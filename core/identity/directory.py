@@ -5,6 +5,7 @@ entity-name/<`name_key`>             the entity's ID
 moved/<id>                           the ID of the entity that this one was merged into
 alias/<id>                           the ID of the alias's entity
 alias-of/<accessor>/<hash of name>   the ID of the alias's entity; a login reads this and the entity
+alias-of/<accessor>/<hash>.<site>    the same for an alias that matches only in one site (`sites.py`)
 alias-case/<accessor>/<hash>/<hash>  an alias name with upper-case letters, below the hash of its lower-case form
 group/<id>                           the group, with its alias, member groups and parent groups
 group-name/<`name_key`>              the group's ID
@@ -45,14 +46,18 @@ _ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
 Unicode case folding would equate different names, such as one with a Kelvin sign and one with a K.
 """
 
-_ALIAS_TAKEN = "alias with combination of mount accessor and name already exists"
+ALIAS_TAKEN = "alias with combination of mount accessor and name already exists"
 GROUP_ALIAS_TAKEN = "combination of mount and group alias name is already in use"
 
 
 class Directory:
-    """Reads and writes identity records and their indexes. Groups are cached, so a traversal decodes each only once."""
+    """Reads and writes identity records and their indexes. Groups are cached, so a traversal decodes each only once.
 
-    def __init__(self, view: StorageView) -> None:
+    site: the site whose entity aliases are found by name, in preference to those that all clusters share.
+    """
+
+    def __init__(self, view: StorageView, site: str = "") -> None:
+        self.site = site
         self._view = view
         self._groups: dict[str, Group | None] = {}
 
@@ -81,7 +86,9 @@ class Directory:
 
     async def entity_of_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias on a mount, or None. Both records are cached, since logins repeat."""
-        id_ = await self._view.parsed(_alias_path("alias-of", accessor, name), _id)
+        path = _alias_path("alias-of", accessor, name)
+        id_ = await self._view.parsed(f"{path}.{self.site}", _id) if self.site else None
+        id_ = id_ or await self._view.parsed(path, _id)
         entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity), id_)
         return entity and _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
 
@@ -128,15 +135,15 @@ class Directory:
         for id_, alias in old.items():
             if id_ not in new:
                 self._view.delete(f"alias/{id_}")
-            if id_ not in new or _alias_key(new[id_]) != _alias_key(alias):
+            if id_ not in new or _login_path(new[id_]) != _login_path(alias):
                 self._unindex_alias(alias)
         for id_, alias in new.items():
             if path := _case_path(alias):
                 self._view.put(path, alias.name.encode(errors="surrogatepass"))
             if id_ not in old:
                 self._view.put(f"alias/{id_}", entity.id.encode())
-            if id_ not in old or _alias_key(old[id_]) != _alias_key(alias):
-                await self._claim(_alias_path("alias-of", *_alias_key(alias)), entity.id, _ALIAS_TAKEN)
+            if id_ not in old or _login_path(old[id_]) != _login_path(alias):
+                await self._claim(_login_path(alias), entity.id, ALIAS_TAKEN)
         joined = set(entity.groups)
         left = set() if before is None else set(before.groups)
         for group in sorted(left - joined):
@@ -312,7 +319,7 @@ class Directory:
         return None if record is None else await self._group_at(record)
 
     def _unindex_alias(self, alias: Alias) -> None:
-        self._view.delete(_alias_path("alias-of", *_alias_key(alias)))
+        self._view.delete(_login_path(alias))
         if path := _case_path(alias):
             self._view.delete(path)
 
@@ -394,13 +401,22 @@ def _alias_key(alias: Alias) -> tuple[str, str]:
     return alias.mount_accessor, alias.name
 
 
+def _site_suffix(alias: Alias) -> str:
+    return f".{alias.site}" if alias.site else ""
+
+
+def _login_path(alias: Alias) -> str:
+    """Return an entity alias's path in the `alias-of` index."""
+    return _alias_path("alias-of", *_alias_key(alias)) + _site_suffix(alias)
+
+
 def _case_path(alias: Alias) -> str:
     """Return an alias's path in the `alias-case` index, or "" if its name is in lower case and needs no entry."""
     lower = alias.name.translate(_ASCII_LOWER)
     if lower == alias.name:
         return ""
     exact = hashlib.sha256(alias.name.encode(errors="surrogatepass")).hexdigest()
-    return f"{_alias_path('alias-case', alias.mount_accessor, lower)}/{exact}"
+    return f"{_alias_path('alias-case', alias.mount_accessor, lower)}/{exact}{_site_suffix(alias)}"
 
 
 def _alias_path(kind: str, accessor: str, name: str) -> str:

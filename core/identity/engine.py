@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 
 from holdfast.core.identity import effects, entities, fields, groups, imports
 from holdfast.core.identity.aliases import alias_paths
-from holdfast.core.identity.context import alias_mounts, directory
+from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount
 from holdfast.core.identity.mfa.enforcements import EnforcementPaths
 from holdfast.core.identity.mfa.logins import enrolment_path
 from holdfast.core.identity.mfa.methods import method_paths
@@ -132,6 +132,7 @@ async def _lookup_entity(ctx: HandlerContext, view: StorageView) -> Response:
         case "alias_id":
             entity = await store.entity_of_alias_id(value)
         case _:
+            store = await directory_for_mount(ctx, view, accessor)
             entity = await store.entity_of_alias(accessor, value)
     if entity is None:
         return Response()

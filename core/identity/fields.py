@@ -166,7 +166,7 @@ def alias_to_response(ctx: HandlerContext, alias: Alias, canonical_id: str, tabl
         "custom_metadata": null_until_written(ctx, alias.custom_metadata, written=alias.custom_metadata_written),
         "creation_time": rfc3339(alias.created),
         "last_update_time": rfc3339(alias.updated),
-        "local": False,
+        "local": bool(alias.site),
         "merged_from_canonical_ids": None,
     }
 

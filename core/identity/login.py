@@ -34,6 +34,7 @@ async def entity_of_login(
     groups: Sequence[str] = (),
     other_names: Sequence[str] = (),
     custom_metadata: Mapping[str, str] | None = None,
+    site: str = "",
 ) -> str:
     """Return the ID of a login's entity, creating the entity if the alias is new. Writes only what has changed.
 
@@ -42,10 +43,11 @@ async def entity_of_login(
     groups: the login's external group names. The entity leaves the mount's other external groups.
     other_names: see `Login.other_aliases`.
     custom_metadata: stored on the alias only if it is new, as in Vault.
+    site: see `sites.site_of`.
 
     Raises PermissionDenied if the entity of any of the names is disabled.
     """
-    directory = Directory(view)
+    directory = Directory(view, site)
     entities = await entities_of_aliases(directory, mount_accessor, (name, *other_names))
     if any(candidate.disabled for candidate in entities):
         raise PermissionDenied("the entity of this login is disabled: ask an operator to enable it (identity/entity)")
@@ -64,6 +66,7 @@ async def entity_of_login(
             updated=now,
             metadata=dict(metadata),
             custom_metadata=dict(custom_metadata or {}),
+            site=site or msgspec.UNSET,
         )
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
@@ -74,7 +77,7 @@ async def entity_of_login(
     return entity.id
 
 
-async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login) -> Login:
+async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login, site: str = "") -> Login:
     """Return the login with its names spelled as they are already stored, where letter case does not matter.
 
     It does not for the alias name of a case-insensitive auth method, or for any alias that was imported from Vault.
@@ -83,7 +86,7 @@ async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Lo
     Raises FailedPrecondition if the login has too many group names.
     """
     _check_group_count(login.groups or ())
-    directory = Directory(view)
+    directory = Directory(view, site)
     spellings = await directory.spellings_of_alias(mount_accessor, login.alias) if login.case_insensitive else ()
     names = (*(spellings or (login.alias,)), *login.other_aliases)
     alias, *others = dict.fromkeys(await directory.imported_spellings("entity", mount_accessor, names))

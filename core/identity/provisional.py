@@ -24,7 +24,7 @@ def provisional_prefix(scope: Scope) -> str:
 
 
 async def is_unknown(
-    txn: Transaction, scope: Scope, accessor: str, names: Sequence[str], groups: Sequence[str]
+    txn: Transaction, scope: Scope, accessor: str, names: Sequence[str], groups: Sequence[str], site: str = ""
 ) -> bool:
     """Return whether a secondary may create a local entity for a login while its primary is unreachable.
 
@@ -33,7 +33,7 @@ async def is_unknown(
     """
     if not compatibility.accepts_provisional_entities(await txn.feature_level()):
         return False
-    shared = Directory(txn.view(identity_prefix(scope)))
+    shared = Directory(txn.view(identity_prefix(scope)), site)
     for name in names:
         if await shared.entity_of_alias(accessor, name) is not None:
             return False
@@ -46,15 +46,16 @@ async def publish(txn: Transaction, scope: Scope, *, limit: int) -> None:
     If an alias has another entity by now, merge into that entity, whose restrictions then apply.
     """
     view = txn.view(provisional_prefix(scope))
-    local, shared = Directory(view), Directory(txn.view(identity_prefix(scope)))
+    local = Directory(view)
     for entity_id in await view.list("entity", limit=limit):
         entity = await local.entity(entity_id)
         if entity is None:
             continue
         local.drop_entity(entity)
+        [alias] = entity.aliases
+        shared = Directory(txn.view(identity_prefix(scope)), alias.site or "")
         if await shared.moved(entity_id) is not None:  # an earlier attempt reached the primary
             continue
-        [alias] = entity.aliases
         owner = await shared.entity_of_alias(alias.mount_accessor, alias.name)
         if owner is None:
             taken = await shared.named_by("entity-name", entity.name)

@@ -7,7 +7,9 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
+from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.logins import LoginOrigin
+from holdfast.core.identity.sites import site_of, store_site_if_used
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
@@ -52,7 +54,8 @@ async def resolve_entity(
     identity = txn.view(identity_prefix(at.scope))
     names = (login.alias, *login.other_aliases)
     groups = login.groups or ()
-    if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups):
+    site = await site_of(txn, at.scope, at.mount)
+    if without_primary and await provisional.is_unknown(txn, at.scope, at.mount.accessor, names, groups, site):
         identity = txn.view(provisional.provisional_prefix(at.scope))
     alias_metadata = login.metadata if login.alias_metadata is None else login.alias_metadata
     entity_id = await entity_of_login(
@@ -65,7 +68,10 @@ async def resolve_entity(
         groups=groups,
         other_names=login.other_aliases,
         custom_metadata=login.alias_custom_metadata,
+        site=site,
     )
+    if site:
+        await store_site_if_used(txn, at.scope, Directory(identity, site), entity_id)
     return entity_id, await cached_policies_of(txn, at.scope, entity_id)
 
 

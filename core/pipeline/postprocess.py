@@ -18,6 +18,7 @@ from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.login import with_stored_spelling
 from holdfast.core.identity.mfa.codes import from_headers
 from holdfast.core.identity.mfa.logins import LoginOrigin, enforce_login_mfa
+from holdfast.core.identity.sites import site_of
 from holdfast.core.imports.state import check_activated, is_activated
 from holdfast.core.leases import revocation_jobs, store
 from holdfast.core.leases.engine_calls import private_bytes
@@ -227,7 +228,8 @@ class Postprocessor:
             at = LoginOrigin(route.mount, route.mount_path, target.namespace_path.path, context.scope, codes)
             if login.single_use is not None:
                 await single_use.consume(txn, login.single_use, context.now)
-        login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login)
+        site = await site_of(txn, at.scope, at.mount)
+        login = await with_stored_spelling(txn.view(identity_prefix(at.scope)), at.mount.accessor, login, site)
         address = call.request.remote_address
         unstored = None
         if is_fenced_bearer:

@@ -13,6 +13,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.factors import factor_path
 from holdfast.core.identity.mfa.settings import settings_of
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
+from holdfast.core.identity.sites import stored_site
 from holdfast.server.rollback.area import Area, find_differences, for_each
 from holdfast.server.rollback.kinds import MFA_ENFORCEMENTS, MFA_METHODS
 from holdfast.server.rollback.objects import Data, carry_object, read_optional
@@ -141,7 +142,15 @@ async def _carry_entity(area: Area, entity: Entity) -> None:
     with area.carrying("entity", entity.name):
         current = await _write(area, "entity", entity, wanted | {"disabled": entity.disabled})
         if current is not None:
-            await _carry_aliases(area, "entity", entity, entity.aliases, current.get("aliases") or [])
+            await _carry_aliases(area, "entity", entity, await _own_aliases(area, entity), current.get("aliases") or [])
+
+
+async def _own_aliases(area: Area, entity: Entity) -> tuple[Alias, ...]:
+    """Return the aliases by which logins in the snapshot's cluster find an entity. Vault gets only its local mounts."""
+    txn = area.run.snapshot.transaction()
+    directory = Directory(txn.view(identity_prefix(area.scope)), await stored_site(txn, area.scope))
+    owners = [await directory.entity_of_alias(alias.mount_accessor, alias.name) for alias in entity.aliases]
+    return tuple(alias for alias, owner in zip(entity.aliases, owners, strict=True) if owner == entity)
 
 
 async def _carry_group(area: Area, group: Group) -> None:

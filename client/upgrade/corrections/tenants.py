@@ -1,4 +1,4 @@
-"""Corrections of external groups, rate limits and network rules."""
+"""Corrections of external groups, local auth mounts, rate limits and network rules."""
 
 from __future__ import annotations
 
@@ -17,7 +17,22 @@ def find_groups_without_alias(survey: Survey) -> Findings:
                 yield path
 
 
+def find_local_auth_mounts(survey: Survey) -> Findings:
+    """Find the auth methods that have separate users in each cluster."""
+    for mount in survey.mounts():
+        if mount.type.startswith("auth/") and mount.entry.get("local"):
+            yield mount.path
+
+
 CORRECTIONS = (
+    Correction(
+        area="entities of local auth mounts",
+        change="From feature level 6, an alias that a login creates matches only in its cluster and DR secondaries",
+        action="Existing aliases [stay shared](../concepts/identity.md#local-auth-mounts): delete those whose name"
+        " belongs to different users. Create an alias in advance for a user who needs one entity in all clusters",
+        reason="security",
+        check=find_local_auth_mounts,
+    ),
     Correction(
         area="external groups without an alias",
         change="A member leaves such a group at its next login or renewal, instead of keeping the group's policies",
@@ -34,7 +49,7 @@ CORRECTIONS = (
     ),
     Correction(
         area="network rules and KV versioning",
-        change="Enabling versioning copies the rules on names such as `config` to the version 2 paths, or fails",
+        change="Enabling versioning copies exceptions and rules on names such as `config` to the new paths, or fails",
         action="Check [the rules](../concepts/network-rules.md) of mounts that were upgraded from version 1",
         reason="security",
         check="your clients and scripts",

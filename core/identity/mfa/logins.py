@@ -22,6 +22,7 @@ from holdfast.core.identity.mfa.codes import Codes, from_payload
 from holdfast.core.identity.mfa.methods import enroll
 from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcement, Method
 from holdfast.core.identity.records import Entity
+from holdfast.core.identity.sites import site_of
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.mounts.table import Mount, mount_table
@@ -133,7 +134,8 @@ async def enforce_login_mfa(
         entity = await Directory(txn.view(identity_prefix(at.scope))).entity(entity_id)
         entity_ids |= set() if entity is None else set(entity.merged)
     view = txn.view(identity_prefix(at.scope))
-    subjects = {entity_id: (entity_ids, groups)} | await _other_subjects(Directory(view), login, at, entity_id)
+    directory = Directory(view, await site_of(txn, at.scope, at.mount))
+    subjects = {entity_id: (entity_ids, groups)} | await _other_subjects(directory, login, at, entity_id)
     applicable = [
         (item, concerned)
         for item in settings.enforcements()

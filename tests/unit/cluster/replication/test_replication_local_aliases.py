@@ -1,0 +1,95 @@
+"""Users of a local auth mount who have the same name in two clusters are different entities."""
+
+import asyncio
+from typing import Any
+
+import pytest
+from support.clusters import clusters, primary_and_secondary
+from support.clusters.served import ServedCluster
+from support.virtual_time import virtual
+
+from holdfast.core.background.deferred_writes import DeferredWrites
+from holdfast.proto.errors import AlreadyExists, PermissionDenied
+
+
+async def enable(cluster: ServedCluster, *, local: bool = True) -> str:
+    await cluster.ask("update", "sys/auth/site", {"type": "approle", "local": local})
+    return (await cluster.ask("read", "sys/auth"))["site/"]["accessor"]
+
+
+async def log_in(cluster: ServedCluster) -> Any:
+    await cluster.ask("update", "auth/site/role/app", {"role_id": "app"})
+    secret_id = (await cluster.ask("update", "auth/site/role/app/secret-id"))["secret_id"]
+    return await cluster.auth("auth/site/login", {"role_id": "app", "secret_id": secret_id}, token="")
+
+
+@pytest.mark.parametrize("local", [False, True])
+@virtual
+async def test_namesake_gets_an_entitys_policies_only_in_a_replicated_mount(local: bool) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        accessor = await enable(secondary, local=local)
+        first = await log_in(primary)
+        await primary.ask("update", f"identity/entity/id/{first['entity_id']}", {"policies": "admin"})
+        await secondary.catch_up(primary)
+        second = await log_in(secondary)
+        assert ("admin" in second["policies"]) != local
+        query = {"alias_name": "app", "alias_mount_accessor": accessor}
+        for cluster, auth in ((primary, first), (secondary, second)):
+            assert (await log_in(cluster))["entity_id"] == auth["entity_id"]
+            assert (await cluster.ask("update", "identity/lookup/entity", query))["id"] == auth["entity_id"]
+
+
+@virtual
+async def test_entity_from_an_outage_is_not_merged_into_its_namesake() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await enable(secondary)
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        first = await log_in(primary)
+        second = await log_in(secondary)
+        secondary.reconnect(primary)
+        await secondary.catch_up(primary)
+        await DeferredWrites(secondary.consensus, barrier=secondary.open_barrier, can_write=lambda: True).turn()
+        assert (await log_in(secondary))["entity_id"] == second["entity_id"] != first["entity_id"]
+        await secondary.ask("update", f"identity/entity/id/{second['entity_id']}", {"disabled": True})
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        with pytest.raises(PermissionDenied, match="disabled"):
+            await log_in(secondary)
+
+
+@virtual
+async def test_alias_that_an_operator_creates_applies_in_every_cluster() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        alias = {"name": "app", "mount_accessor": await enable(secondary)}
+        response = await secondary.respond("update", "identity/entity-alias", alias)
+        assert "every cluster" in response.warnings[0]
+        for cluster in (primary, secondary):
+            assert (await log_in(cluster))["entity_id"] == response.data["canonical_id"]
+
+
+@virtual
+async def test_write_by_name_moves_only_the_clusters_own_alias() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        alias = {"name": "app", "mount_accessor": await enable(secondary)}
+        await log_in(primary)
+        target = (await primary.ask("update", "identity/entity"))["id"]
+        await primary.ask("update", "identity/entity-alias", alias | {"canonical_id": target})
+        other = await secondary.ask("update", "identity/entity-alias", alias | {"name": "other"})
+        assert (await log_in(primary))["entity_id"] == target
+        assert (await log_in(secondary))["entity_id"] != target
+        with pytest.raises(AlreadyExists):
+            await primary.ask("update", f"identity/entity-alias/id/{other['id']}", {"name": "app"})
+
+
+@virtual
+async def test_promoted_dr_secondary_keeps_the_entities_of_a_local_mount() -> None:
+    async with clusters("A", "B", keys=True) as (a, b):
+        primary = await ServedCluster(a).bootstrap()
+        await enable(primary)
+        before = await log_in(primary)
+        await b.follow(a)
+        await b.promote(force=True)
+        promoted = ServedCluster(b)
+        promoted.token = primary.token
+        assert (await log_in(promoted))["entity_id"] == before["entity_id"]
