@@ -302,7 +302,7 @@ class MountsEngine:
         follow_up = None if mount.plugin is None else partial(self._start_binary, mount)
         warnings = () if settings else _ignored_at_creation(ctx)
         if settings and isinstance(view, View) and _enables_versioning(table.mounts[path], mount):
-            warnings = tuple(await copy_rules_for_versioning(ctx, transaction_of(view), path))
+            warnings = tuple(await copy_rules_for_versioning(ctx, transaction_of(view), path, mount))
         version = ctx.data["plugin_version"] if settings else _plugin_version(ctx)
         return Response(follow_up=follow_up, warnings=(*warnings, *_warn_of_pin(version, mount)))
 

@@ -18,18 +18,21 @@ from msgspec.structs import replace
 
 from holdfast.common.kv_paths import MOUNT_ROUTES, SECRET_ROUTES
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import AUTH_PREFIX
+from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network import guard
 from holdfast.core.network import rules as network
 from holdfast.core.network.rules import NetworkRule, NetworkRules
-from holdfast.core.plugin import HandlerContext
+from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.quotas import limiter
 from holdfast.core.quotas.rules import RULES_MAX, LeaseCount, Quotas, RateLimit, Rules
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction
 
 R = TypeVar("R", NetworkRule, RateLimit, LeaseCount)
+
+_VERSION_1_ROUTES = ("data", "metadata")
+"""The routes of KV version 2 that replace the requests of version 1."""
 
 _STEM_BYTES_MAX = 116
 """Leaves room for a suffix in a name of 128 bytes."""
@@ -47,33 +50,46 @@ async def copy_rules(ctx: HandlerContext, txn: Transaction, source: str, target:
     return warnings
 
 
-async def copy_rules_for_versioning(ctx: HandlerContext, txn: Transaction, mount_path: str) -> list[str]:
-    """Copy the network rules that KV version 2 would take for rules on a route, such as one on the folder `config`.
+async def copy_rules_for_versioning(ctx: HandlerContext, txn: Transaction, mount_path: str, entry: Mount) -> list[str]:
+    """Copy the network rules that need full paths in KV version 2, so that each secret keeps its allowed addresses.
 
     Other rules go on covering their secrets by name. Return warnings. Raises FailedPrecondition.
     """
     warnings = []
+    records = txn.view(entry.records(ctx.scope))
     for scope in (await stored_namespaces(txn)).from_root(ctx.scope):
         stored = NetworkRules.decode(await txn.get(guard.rules_path(scope)))
         may_write = ctx.caller.scope.contains(scope)
         mount = ctx.scope.path.removeprefix(scope.path) + mount_path
         rules = dict(stored.rules)
-        for name, rule in stored.rules.items():
-            if not _names_kv_route(rule.path, mount) or (rule.allowed is None and not may_write):
+        # Broader rules come first, because a narrower one may be an exception to their copies.
+        for name, rule in sorted(stored.rules.items(), key=lambda item: item[1].path.rstrip("/*")):
+            paths = _find_needed_paths(rule, stored.rules, rules, mount)
+            if not paths or (rule.allowed is None and not may_write):
                 continue
-            for route in SECRET_ROUTES:
-                _add_unless_enforced(name, replace(rule, path=f"{mount}{route}/{rule.path[len(mount) :]}"), rules)
-            if len(rules) > network.RULES_MAX and may_write:
+            for path in paths:
+                _add_unless_enforced(name, replace(rule, path=path), rules)
+            if not may_write and rules != stored.rules:
+                break
+            if len(rules) > network.RULES_MAX:
                 raise FailedPrecondition(
                     f"versioning needs copies of the network rule {name}, and the limit is {network.RULES_MAX} rules:"
                     " delete some first"
                 )
             if may_write:
-                warnings.append(f"the network rule {name} was copied to the version 2 paths, and remains in place")
+                warnings.append(
+                    f"the network rule {name} was copied to the version 2 paths, and remains in place: when you change,"
+                    " promote or delete it, do the same with its copies"
+                )
         lifted, tightened = _compare_versions(stored.rules, rules, mount)
-        if not may_write and (lifted or rules != stored.rules):
+        spreading = [
+            name
+            for name, secret in sorted(tightened)
+            if await _has_secrets(records, rules[name].path.removeprefix(mount)) and await _has_secrets(records, secret)
+        ]
+        if not may_write and (lifted or spreading or rules != stored.rules):
             raise FailedPrecondition(
-                "versioning would lift a network rule of a parent namespace: ask its administrator to enable it"
+                "versioning would change a network rule of a parent namespace: ask its administrator to enable it"
             )
         if lifted:
             strict, wide = min(lifted, key=lambda pair: (pair[1] not in stored.rules, pair))
@@ -81,37 +97,71 @@ async def copy_rules_for_versioning(ctx: HandlerContext, txn: Transaction, mount
                 f"with versioning, the network rule {wide} would cover other paths and lift the rule {strict} there:"
                 f" delete {wide}, enable versioning, and write it again with version 2 paths"
             )
+        if spreading:
+            raise FailedPrecondition(
+                f"with versioning, the network rule {spreading[0]} would cover other secrets and cut off their clients:"
+                f" delete {spreading[0]}, enable versioning, and write it again with version 2 paths"
+            )
         warnings += [
             f"the network rule {name if may_write else 'of a parent namespace'} now denies addresses that could use"
             " some secrets before: allow them with rules on the version 2 paths, such as data/NAME"
-            for name in sorted(tightened)
+            for name, _ in sorted(tightened)
         ]
         if rules != stored.rules:
             txn.put(guard.rules_path(scope), replace(stored, rules=rules).encode())
     return list(dict.fromkeys(warnings))
 
 
+def _find_needed_paths(
+    rule: NetworkRule, before: Mapping[str, NetworkRule], after: Mapping[str, NetworkRule], mount: str
+) -> list[str]:
+    """Return the version 2 paths that need a copy of a rule: it names a route, or is an exception to a broader rule."""
+    paths = [f"{mount}{route}/{rule.path.removeprefix(mount)}" for route in SECRET_ROUTES]
+    if _names_kv_route(rule.path, mount):
+        return paths
+    if rule.allowed is None or not _names_kv_object(rule.path, mount):
+        return []
+    enforced = Rules((name, other) for name, other in after.items() if other.allowed is not None)
+    broader = {path: found for path in paths if (found := enforced.deciding(path))}
+    stricter = {name for name, other in set(broader.values()) if not _allows_no_more(rule, other)}
+    # A rule on a route may have been written for version 2, so no copy overrides it.
+    overridden = {name for name in stricter if name not in before or not _names_kv_route(before[name].path, mount)}
+    return [path for path, (name, _) in broader.items() if name in overridden]
+
+
+async def _has_secrets(records: StorageView, path: str) -> bool:
+    """Return whether a KV mount has a secret at or below a rule's path. A "*" stands for its whole folder."""
+    name = path.rpartition("/")[0] if path.endswith("*") else path
+    stored = f"meta/{name}".removesuffix("/")
+    with records.listings(checked=False):
+        return await records.probe(stored) or bool(await records.list(stored, limit=1))
+
+
 def _compare_versions(
     before: Mapping[str, NetworkRule], after: Mapping[str, NetworkRule], mount: str
-) -> tuple[set[tuple[str, str]], set[str]]:
-    """Return the rules that versioning lifts, each with the rule that overrides it, and the rules that deny more."""
+) -> tuple[set[tuple[str, str]], set[tuple[str, str]]]:
+    """Return the lifted rules, each with the one that overrides it, and those that deny more, each with a secret."""
     old_rules = Rules((name, rule) for name, rule in before.items() if rule.allowed is not None)
     new_rules = Rules((name, rule) for name, rule in after.items() if rule.allowed is not None)
     # The deciding rule changes only at a rule's path, which version 2 reads as a route and a secret.
     inner = {rule.path.removeprefix(mount) for rule in before.values() if rule.path.startswith(mount)}
     secrets = {"", *inner, *(path.partition("/")[2] for path in inner)}
     on_secrets = {
-        (old_rules.deciding(mount + secret), new_rules.deciding(f"{mount}{route}/{secret}"))
+        (route, secret): (old_rules.deciding(mount + secret), new_rules.deciding(f"{mount}{route}/{secret}"))
         for secret in secrets
         for route in SECRET_ROUTES
     }
     on_mount = {(old_rules.deciding(mount), new_rules.deciding(mount + route)) for route in MOUNT_ROUTES}
     lifted = {
         (old[0], new[0])
-        for old, new in on_secrets | on_mount
+        for old, new in {*on_secrets.values(), *on_mount}
         if old and new and not _names_kv_object(old[1].path, mount) and not _allows_no_more(new[1], old[1])
     }
-    tightened = {new[0] for old, new in on_secrets if new and not (old and _allows_no_more(old[1], new[1]))}
+    tightened = {
+        (new[0], secret)
+        for (route, secret), (old, new) in on_secrets.items()
+        if route in _VERSION_1_ROUTES and new and not (old and _allows_no_more(old[1], new[1]))
+    }
     return lifted, tightened
 
 

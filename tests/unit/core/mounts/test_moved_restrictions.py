@@ -1,5 +1,8 @@
 """Moving a mount lifts no network rule or quota, and warns about ACL denials."""
 
+from contextlib import suppress
+from itertools import product
+
 import pytest
 from support.core_node import CoreNode
 from support.node.leases import issue_lease, lease_node
@@ -172,13 +175,51 @@ async def test_versioning_cannot_extend_an_exception_to_other_paths(strict: str,
         await enable_versioning({strict: OFFICE_ONLY, wide: COMPANY})
 
 
+async def test_versioning_warns_about_a_rule_that_was_written_for_version_2() -> None:
+    assert "r0 now denies" in await enable_versioning({"old/data/app": OFFICE_ONLY})
+
+
+SECRETS = ("app/db", "app/public/db", "config/db", "backup/db", "data/app/db", "metadata/db", "other")
+
+
+async def node_with_secrets(rules: dict[str, str]) -> CoreNode:
+    node = await node_with_rules(rules)
+    await node.ask("update", "team/sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    for secret in SECRETS:
+        await node.ask("update", f"team/old/{secret}", {"key": "value"}, remote_address=f"{OFFICE}:1")
+    return node
+
+
+async def readers(node: CoreNode, prefix: str) -> set[tuple[str, str]]:
+    allowed = set()
+    for secret, address in product(SECRETS, (OFFICE, BRANCH, OUTSIDE)):
+        with suppress(PermissionDenied):
+            await node.ask("read", prefix + secret, remote_address=f"{address}:1")
+            allowed.add((secret, address))
+    return allowed
+
+
 @pytest.mark.parametrize(
-    ("rules", "warns"),
+    "rules",
     [
-        ({"old": OFFICE_ONLY, "old/app": COMPANY}, True),
-        ({"old/data": OFFICE_ONLY}, True),
-        ({"old": COMPANY, "old/app": OFFICE_ONLY, "old/config": OFFICE_ONLY}, False),
+        {"old": OFFICE_ONLY, "old/app": COMPANY},
+        {"o*": OFFICE_ONLY, "old/ap*": COMPANY},
+        {"old": OFFICE_ONLY, "old/app/public": "0.0.0.0/0", "old/app": COMPANY},
+        {"old": OFFICE_ONLY, "old/app/*": COMPANY, "old/app/db": OFFICE_ONLY},
+        {"old/a*": OFFICE_ONLY, "old/app": COMPANY},
+        {"old": COMPANY, "old/app": OFFICE_ONLY, "old/config": OFFICE_ONLY, "old/backup": OFFICE_ONLY},
     ],
 )
-async def test_versioning_warns_if_it_cuts_clients_off(rules: dict[str, str], warns: bool) -> None:
-    assert ("r0 now denies" in await enable_versioning(rules)) == warns
+async def test_versioning_keeps_the_clients_of_every_secret(rules: dict[str, str]) -> None:
+    node = await node_with_secrets(rules)
+    before = await readers(node, "team/old/")
+    await node.ask("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}})
+    assert await readers(node, "team/old/data/") == before
+    assert await readers(node, "team/old/metadata/") == before
+
+
+@pytest.mark.parametrize("path", ["data", "data/*", "d*", "metadata", "data/app"])
+async def test_versioning_cannot_extend_a_restriction_to_other_secrets(path: str) -> None:
+    node = await node_with_secrets({f"old/{path}": OFFICE_ONLY})
+    with pytest.raises(FailedPrecondition, match="r0 would cover other secrets"):
+        await node.ask("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}})
