@@ -34,6 +34,7 @@ import structlog
 from holdfast.audit_devices.common.destinations import STDOUT, UNRESTRICTED, Destinations
 from holdfast.audit_devices.common.discarding import DiscardingSink
 from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, first_entry_time, is_audit_log
+from holdfast.audit_devices.common.rotation_numbers import RotationNumbers
 from holdfast.common.clock import elapsed_s
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
 from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter, is_discard
@@ -60,6 +61,10 @@ _WAITING_MAX = 2048
 
 _ROTATION_RETRY_S = 60.0
 """The delay before a failed rotation is tried, and logged, again."""
+
+_REPLACEMENT_POLL_S = 0.005
+_REPLACEMENT_POLLS = 50
+"""How often the writer looks for the replacement of a moved file. The wait is far below an entry's deadline."""
 
 _ANY_ROTATED = r"[.-][0-9][0-9_-]*(\.[a-z0-9]+)?"
 """The suffix of a file that the device or another program has rotated, and perhaps compressed."""
@@ -227,6 +232,7 @@ class _FileSink:
         self._size = self._written_back = 0
         self._began_s = 0.0
         self._retry_rotation_s = 0.0
+        self._numbers = RotationNumbers(settings.path)
         self._closed = False
 
     def open(self) -> None:
@@ -338,6 +344,7 @@ class _FileSink:
                 pass
             os.close(self._descriptor)
             self._descriptor = -1
+            _wait_for_replacement(self._settings.path)
             self._open_file(go_on=False)
         else:
             self._open_file()
@@ -354,14 +361,11 @@ class _FileSink:
 
         A file that cannot be renamed keeps growing. Failing its entries would stop every node that has the same setup.
         """
-        path = self._settings.path
         try:
-            rotated = self._rotated()
-            number = int(rotated[-1].name[len(path.name) + 1 :]) + 1 if rotated else 1
-            os.rename(path, path.with_name(f"{path.name}.{number:08d}"))
+            self._numbers.rename_current()
         except OSError as error:
             self._retry_rotation_s = elapsed_s() + _ROTATION_RETRY_S
-            _log_rotation_failure(path, error)
+            _log_rotation_failure(self._settings.path, error)
             return
         os.close(self._descriptor)
         self._descriptor = -1
@@ -408,6 +412,7 @@ class _FileSink:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
             if go_on and not self._chain.worker:  # each worker process starts a named chain
                 self._resume_after(descriptor, size)
+            self._numbers.attach(descriptor)
             began = first_entry_time(descriptor) or status.st_mtime
         except BaseException:
             os.close(descriptor)
@@ -508,14 +513,37 @@ def _log_rotation_failure(path: Path, error: OSError) -> None:
     )
 
 
+def _wait_for_replacement(path: Path) -> None:
+    """Give the program that moved the file a moment to create the next one.
+
+    logrotate creates it as root and then changes its owner. If the file already exists, logrotate renames it to a name
+    that is neither rotated nor searched.
+    """
+    for _ in range(_REPLACEMENT_POLLS):
+        if os.access(path, os.R_OK | os.W_OK):
+            return
+        time.sleep(_REPLACEMENT_POLL_S)
+
+
+def _open_or_create(path: Path, mode: int) -> int:
+    """Open a file for appending. A new file gets the mode regardless of the umask. Raises OSError."""
+    flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
+    try:
+        descriptor = os.open(path, flags | os.O_EXCL, mode)
+    except FileExistsError:
+        return os.open(path, flags, mode)
+    with contextlib.suppress(OSError):  # some network file systems have fixed permissions
+        os.fchmod(descriptor, mode)
+    return descriptor
+
+
 def _open_locked(settings: _Settings, destinations: Destinations) -> int:
     """Open or create the log file, lock it, and return its descriptor. Raises OSError or FailedPrecondition."""
     destinations.check_path(settings.node_path, "file_path")
     if settings.path != settings.node_path:
         destinations.check_unprotected(settings.path, "file_path")
     _check_regular(settings.path)
-    flags = os.O_RDWR | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC
-    descriptor = os.open(settings.path, flags, settings.mode)
+    descriptor = _open_or_create(settings.path, settings.mode)
     try:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise FailedPrecondition(_NOT_REGULAR)

@@ -7,6 +7,7 @@ when that part of the file was written. A request's line can be written much lat
 
 from __future__ import annotations
 
+import bisect
 import contextlib
 import heapq
 import os
@@ -78,18 +79,26 @@ class LogFile:
                 raise OSError("a line is too long")
 
     def first_line(self) -> Line | None:
-        """Return the first line, or None if there is no complete line or it is damaged."""
+        """Return the first line that a node wrote, or None if there is none."""
         length = _PROBE_BYTES
         while length <= _LINE_BYTES_MAX:
             text, newline, _ = os.pread(self._descriptor, min(length, self.size), 0).partition(b"\n")
             if newline or length >= self.size:
-                return _parse_or_none(text) if newline else None
+                return (_parse_or_none(text) or self._first_appended_line()) if newline else None
             length *= 4
         return None
 
+    def _first_appended_line(self) -> Line | None:
+        """Find by binary search where a node continued a file that begins with other lines, such as Vault's."""
+        end = bisect.bisect_left(range(self.size), 1, key=lambda offset: self._line_before(offset) is not None)
+        return self._line_before(end)
+
     def last_line(self) -> Line | None:
         """Return the last complete line, or None if there is none or it is damaged."""
-        for data, begin, end in self.read_backward(self.size, _PROBE_BYTES):
+        return self._line_before(self.size)
+
+    def _line_before(self, offset: int) -> Line | None:
+        for data, begin, end in self.read_backward(offset, _PROBE_BYTES):
             return _parse_or_none(data[max(begin, data.rfind(b"\n", begin, end - 1) + 1) : end])
         return None
 

@@ -8,9 +8,17 @@ CORRECTIONS = (
     Correction(
         area="audit file rotation",
         change="A file that cannot be renamed keeps growing instead of failing requests. `rotate_duration` counts from"
-        " the file's first entry, also after a restart",
+        " the file's first entry, also after a restart. Numbering continues after rotated files were moved away"
+        " or compressed",
         action="Watch the node's log for `audit_file_not_rotated`",
         reason="safety",
+        check="your audit directories",
+    ),
+    Correction(
+        area="audit file permissions",
+        change="A new audit file gets the device's `mode`. It was accessible only to its owner, whatever the option",
+        action="Check that each `mode` in `holdfast audit list` grants only the access that you intend",
+        reason="Vault",
         check="your audit directories",
     ),
     Correction(

@@ -3,11 +3,15 @@
 import errno
 import gzip
 import os
+import stat
+import time
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from holdfast.audit_devices import file as file_module
 from holdfast.audit_devices.file import FileDevice
 from holdfast.client.cli.audit_chain import Chains
 from holdfast.core.audit import AuditEntry
@@ -134,3 +138,82 @@ async def test_search_reports_worker_files_that_expired_at_a_restart(log: Path) 
             log, event(text="x" * 1024), chain=worker_chain(run), rotate_bytes="1KiB", rotate_max_files="1"
         )
     assert [gap.reason for gap in search(log).gaps] == [GapReason.MISSING_ENTRIES]
+
+
+@pytest.mark.parametrize("worker", [0, 1])
+async def test_archived_file_names_are_not_reused_after_a_restart(log: Path, worker: int) -> None:
+    archive = log.with_name("archive")
+    archive.mkdir()
+    for run in range(4):
+        await run_device(log, chain=worker_chain(run) if worker else None, rotate_duration="24h")
+        for file in log.parent.glob("*.log.*"):
+            file.rename(archive / file.name)
+    assert sorted(file.suffix for file in archive.iterdir()) == [".00000001", ".00000002", ".00000003"]
+
+
+async def test_numbers_increase_without_extended_attributes(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def reject(*_: object) -> None:
+        raise OSError(errno.ENOTSUP, "Operation not supported")
+
+    monkeypatch.setattr(os, "getxattr", reject)
+    monkeypatch.setattr(os, "setxattr", reject)
+    log.with_name("audit.log.00000007.gz").touch()
+    sink = await FileDevice().open({"file_path": str(log), "rotate_bytes": "1KiB"}, Chain(MAC), node_id="node-1")
+    large = event(text="x" * 1024)
+    await sink.write(large)
+    await sink.write(large)
+    for file in log.parent.glob("*.log.*"):
+        file.unlink()
+    await sink.write(large)
+    await sink.close()
+    assert [file.name for file in log.parent.glob("*.log.*")] == ["audit.log.00000009"]
+
+
+async def test_new_files_get_the_mode_despite_the_umask(log: Path) -> None:
+    before = os.umask(0o077)
+    try:
+        for chain in (None, worker_chain(0)):
+            await run_device(log, *[event()] * 10, chain=chain, mode="0640", rotate_bytes="1KiB")
+    finally:
+        os.umask(before)
+    assert {stat.S_IMODE(file.stat().st_mode) for file in log.parent.iterdir()} == {0o640}
+
+
+async def test_existing_file_keeps_its_mode(log: Path) -> None:
+    log.touch(0o600)
+    await run_device(log, mode="0644")
+    assert stat.S_IMODE(log.stat().st_mode) == 0o600
+
+
+async def test_device_waits_for_logrotate_to_create_the_file(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    steps = ["create", "chown"]
+
+    def advance_logrotate(_: float) -> None:
+        if steps.pop(0) == "create":
+            log.touch(exist_ok=False)
+
+    sink = await FileDevice().open({"file_path": str(log)}, Chain(MAC), node_id="node-1")
+    await sink.write(event())
+    rotated = log.rename(log.with_name("audit.log.1"))
+    with monkeypatch.context() as patched:
+        patched.setattr(file_module, "time", SimpleNamespace(time=time.time, sleep=advance_logrotate))
+        patched.setattr(os, "access", lambda *_: not steps)  # file permissions do not restrict root
+        await sink.write(event())
+    await sink.close()
+    assert steps == []
+    assert verify(rotated, log).problems == []
+
+
+@pytest.mark.parametrize("vault_lines", [1, 500])
+@pytest.mark.parametrize("own_lines", [1, 100])
+async def test_search_is_complete_in_a_file_that_vault_began(log: Path, vault_lines: int, own_lines: int) -> None:
+    log.write_text('{"request":{"operation":"read"},"time":"2019-01-01T00:00:00Z","type":"response"}\n' * vault_lines)
+    await run_device(log, *[event()] * own_lines)
+    result = search(log)
+    assert (result.total, result.gaps) == (own_lines, [])
+
+
+async def test_search_reports_a_damaged_first_line(log: Path) -> None:
+    await run_device(log, event(), event())
+    log.write_bytes(log.read_bytes()[1:])
+    assert search(log).gaps
