@@ -24,6 +24,7 @@ html_title = project
 html_static_path = ["static"]
 html_css_files = ["tables.css"]
 html_extra_path = ["extra"]
+html_search_scorer = str(Path(__file__).with_name("scorer.js"))
 html_copy_source = False
 html_show_copyright = False
 html_use_index = False

@@ -29,7 +29,7 @@ def address(site):
         server.shutdown()
 
 
-def test_search_finds_a_page_and_the_navigation_shows_its_group(address):
+def test_search_ranks_the_runbook_first_and_the_navigation_shows_its_group(address):
     problems = []
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=require("chromium-headless-shell"), args=CHROMIUM_FLAGS)
@@ -40,11 +40,13 @@ def test_search_finds_a_page_and_the_navigation_shows_its_group(address):
         page.on("response", lambda response: response.status < 400 or problems.append(response.url))
         page.goto(address)
         search = page.get_by_role("textbox", name="Search")
-        search.fill("unsent changes")
+        search.fill("quorum lost")
         search.press("Enter")
-        page.locator("#search-results a[href*='operations/unsent-changes.html']").first.click()
+        page.locator("#search-results a").first.click()
+        page.wait_for_url(lambda url: "search.html" not in url)
+        assert "operations/quorum-recovery.html" in page.url
         group = page.locator(".sidebar-tree .caption:has(+ ul .current-page)")
-        expect(group).to_have_text("Operations: Replication", timeout=_TIMEOUT_MS)
+        expect(group).to_have_text("Operations: Incidents", timeout=_TIMEOUT_MS)
         browser.close()
     assert not problems
 
