@@ -13,6 +13,9 @@ from support.prerequisites import ROOT
 from pods.kubernetes import MACHINE_VARIABLE, kubernetes
 from pods.release import AGE_SEAL, Release
 
+TUTORIAL_VALUES = {"strict": True, "config": {"vault_mode": True}}
+"""What the application tutorial requires of the chart."""
+
 
 @pytest.fixture(scope="session")
 def machine() -> Iterator[Machine]:
@@ -48,7 +51,7 @@ def cluster(machine: Machine, reusable_releases: list[Release], request: pytest.
     failed_before = request.session.testsfailed
     try:
         if not release.token:
-            release.install(AGE_SEAL)
+            release.install(AGE_SEAL | TUTORIAL_VALUES)
             release.initialize()
         release.wait_until_healthy()
         yield release
