@@ -11,7 +11,7 @@ from support.replication_sim.environment import SimulationLoop, Trace, simulated
 from support.simulated_worker import SimulatedWorker
 
 from holdfast.core.pipeline.call import Limits
-from holdfast.core.request import Consistency, Operation, Request
+from holdfast.core.request import Consistency, Operation, Request, RequestId
 from holdfast.proto.errors import NotFound, Overloaded, Sealed, Unauthenticated
 from holdfast.server.members.forwarding import CORE_BATCH, CORE_READ
 
@@ -79,6 +79,41 @@ def test_wrapped_reads_of_one_secret_overlap_and_are_not_starved_by_its_writers(
             assert (await cluster.send(leader, "update", "sys/wrapping/unwrap", token=token)).data["data"] == {"n": 1}
 
     simulate(scenario)
+
+
+@in_each_process
+def test_overlapping_wrapped_reads_are_current_and_a_retry_gets_the_same_token(process: str) -> None:
+    async def scenario(cluster: DelayedCluster, follower: Any) -> None:
+        acknowledged = 0
+
+        async def write() -> None:
+            nonlocal acknowledged
+            for number in range(1, 6):
+                await cluster.send(cluster.leader, "update", SECRET, {"data": {"n": number}})
+                acknowledged = number
+
+        async def read_twice(sequence: int) -> str:
+            await asyncio.sleep(sequence * ROUND_TRIP_S / 2)
+            oldest = acknowledged
+            options = {"wrap_ttl_s": 60, "request_id": RequestId(bytes(16), sequence)}
+            targets = (cluster.leader, follower)
+            responses = await asyncio.gather(*(cluster.send(target, "read", SECRET, **options) for target in targets))
+            (token,) = {response.wrap_info["token"] for response in responses}
+            unwrapped = await cluster.send(cluster.leader, "update", "sys/wrapping/unwrap", token=token)
+            assert unwrapped.data["data"]["n"] >= oldest
+            return token
+
+        async def list_accessors() -> set[str]:
+            return set((await cluster.send(cluster.leader, "list", "auth/token/accessors")).data["keys"])
+
+        await cluster.add_distance()
+        await cluster.send(cluster.leader, "update", SECRET, {"data": {"n": 0}})
+        before = await list_accessors()
+        _, *tokens = await asyncio.gather(write(), *map(read_twice, range(1, 21)))
+        assert len(set(tokens)) == 20
+        assert await list_accessors() == before
+
+    simulate(scenario, process)
 
 
 @in_each_process
