@@ -87,11 +87,22 @@ class LdapClient:
         with _connected(account, until, stops_at_rejection=True):
             pass
 
+    def has_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> bool:
+        """Return whether a login as the account succeeds. For a handler, so it raises only a HoldfastError."""
+        try:
+            self.log_in(config, username, dn, password, until)
+        except LoginRejected:
+            return False
+        except NothingDone as nothing:
+            raise nothing.error from None
+        return True
+
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         """Set an account's password. If `dn` is empty, the account is looked up by username."""
         with _connected(config, until) as connection:
+            dn = dn or _find_dn(connection, config, username)
             until.remaining_s()
-            _replace_password(connection, config, dn or _find_dn(connection, config, username), password)
+            _replace_password(connection, config, dn, password)
 
     def set_passwords(self, config: Config, passwords: Mapping[str, str], until: Deadline) -> None:
         """Set the passwords of several accounts, by username. Nothing is changed unless all the accounts exist."""

@@ -39,8 +39,9 @@ from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import UNCONFIRMED
 from holdfast.core.plugin.records import find, save
-from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
+from holdfast.core.plugin.side_effects import LATE_S, SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext, Threads
 from holdfast.engines.ldap.client import LdapClient
+from holdfast.engines.ldap.library_passwords import LibraryPasswords
 from holdfast.engines.ldap.records import (
     LENT,
     LIBRARY,
@@ -83,6 +84,7 @@ class Libraries(Folder[Library]):
         )
         self._directory = directory
         self._threads = threads
+        self._passwords = LibraryPasswords(directory)
 
     def paths(self) -> Sequence[PathSpec]:
         """Return the routes for libraries. The first one that matches applies."""
@@ -250,7 +252,7 @@ class Libraries(Folder[Library]):
         password = await new_password(ctx, config)
 
         async def do(context: SideEffectContext) -> None:
-            await self._threads(self._directory.set_password, config, account, "", password, context.until)
+            await self._passwords.change(ctx.mount_uuid, config, account, password, context.until)
 
         async def record(view: StorageView) -> None:
             save(view, path, msgspec.structs.replace(checkout, given=True))
@@ -268,7 +270,7 @@ class Libraries(Folder[Library]):
 
     async def _choose_account(self, ctx: HandlerContext, view: StorageView, library: Library, config: Config) -> str:
         """Skip accounts that have left the directory. They stay available, so they would block every later one."""
-        names = library.service_account_names
+        names = self._passwords.sort_failed_last(ctx.mount_uuid, library.service_account_names)
         available = [name for name in names if await find(view, account_path(LENT, name), CheckOut) is None]
         if not available:
             raise InvalidArgument("No service accounts available for check-out: retry after an account is checked in")
@@ -306,7 +308,7 @@ class Libraries(Folder[Library]):
 
         async def do(context: SideEffectContext) -> None:
             for account, password in passwords.items():
-                await self._threads(self._directory.set_password, config, account, "", password, context.until)
+                await self._passwords.change(ctx.mount_uuid, config, account, password, context.until)
 
         async def record(view: StorageView) -> None:
             for account, checkout in checkouts.items():
@@ -328,13 +330,17 @@ class Libraries(Folder[Library]):
 
     async def revoke(self, context: LeaseContext, view: StorageView) -> None:
         """Check in the lease's account, unless it has already been checked in."""
-        path = account_path(LENT, context.private["account"])
+        account = context.private["account"]
+        path = account_path(LENT, account)
         checkout = await find(view, path, CheckOut)
         if checkout is None or checkout.id != context.private["lent"]:
             return
         config = await config_for_revocation(context, view)
         password = await _new_check_in_password(context, config)
-        await self._threads.undo(self._directory.set_password, config, context.private["account"], "", password)
+        try:
+            await self._passwords.change(context.mount_uuid, config, account, password, Deadline(SIDE_EFFECT_S))
+        except NothingDone as nothing:
+            raise nothing.error from None
         if checkout.given or context.now.timestamp() >= checkout.since + LATE_S:
             view.delete(path)
 

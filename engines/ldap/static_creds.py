@@ -21,9 +21,9 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
-from holdfast.core.plugin.helpers.credentials import static_roles
+from holdfast.core.plugin.helpers.credentials import intents, static_roles
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.side_effects import Deadline, Threads
+from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, Threads
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.ldif import normalize_dn
@@ -45,11 +45,6 @@ _PARAMETERS: Mapping[str, Field] = {
     ),
 }
 
-_CHANGED_DN_WARNING = (
-    "dn has changed, but the password has not: if it names another account, write to rotate-role/<name>, because"
-    " static-cred/<name> returns the previous account's password until then"
-)
-
 
 class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
     """Handles `static-role`, `static-cred` and `rotate-role`."""
@@ -66,7 +61,10 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         return (
             *self.record_paths(
                 OperationSpec(
-                    self.write, "Create or update the static role. Omitted parameters keep their values.", _PARAMETERS
+                    self.write,
+                    "Create or update the static role. Omitted parameters keep their values.",
+                    _PARAMETERS,
+                    calls_external=True,
                 ),
                 "A static role: an existing account whose password is rotated periodically.",
                 deletion="Delete the static role, but not the account.",
@@ -146,13 +144,47 @@ class StaticRoles(static_roles.StaticRoles[StaticRole, Config]):
         await self._threads(self._directory.log_in, system, role.username, role.dn, role.password, until)
 
     async def write(self, ctx: HandlerContext, view: StorageView) -> Response:
-        """Create or update a role. A new `dn` does not rotate the password, because the account may only have moved."""
+        """Create or update a role. A new `dn` causes a rotation, unless the account has only moved."""
         before = await self.find(ctx, view)
-        response = await super().write(ctx, view)
         dn = ctx.data["dn"]
         if before is None or dn is None or normalize_dn(dn) == normalize_dn(before.dn):
-            return response
-        return msgspec.structs.replace(response, warnings=(_CHANGED_DN_WARNING,))
+            return await super().write(ctx, view)
+        after = self._changed(before, {key: value for key, value in ctx.data.items() if value is not None})
+        if await self._needs_new_password(ctx, view, after):
+            return await self._replace_account(ctx, view, before, after)
+        return await super().write(ctx, view)
+
+    async def _needs_new_password(self, ctx: HandlerContext, view: StorageView, role: StaticRole) -> bool:
+        """Return whether the role has a password that its account does not accept."""
+        if not role.password:
+            return bool(role.next_password)
+        config = await load_config(view)
+        until = Deadline(SIDE_EFFECT_S)
+        return not await ctx.compute(self._directory.has_password, config, role.username, role.dn, role.password, until)
+
+    async def _replace_account(
+        self, ctx: HandlerContext, view: StorageView, before: StaticRole, after: StaticRole
+    ) -> Response:
+        """Rotate the new account's password. If that certainly has no effect, the role keeps its previous account."""
+        name = ctx.fields["name"]
+        path = f"{self.path}/{name}"
+        was_restored = await intents.is_restored(view, path)
+        after = msgspec.structs.replace(
+            after, password="", last_password="", next_password="", reapply_at=0, tries=0, problem=""
+        )
+        rotation = (await self._rotation.begin(ctx, view, name, before, after)).act
+        assert rotation is not None
+        intended = await self.load(ctx, view)
+
+        async def revert(view: StorageView) -> None:
+            stored = await self.find(ctx, view)
+            if stored is None or stored.next_password != intended.next_password:
+                return
+            self._rotation.schedule(view, name, stored, before, ctx.now.timestamp())
+            if was_restored:
+                intents.mark_restored(view, path)
+
+        return Response(act=msgspec.structs.replace(rotation, forget=revert))
 
     async def delete(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Delete a role. In Vault mode, deleting a missing role is an error, as in Vault."""

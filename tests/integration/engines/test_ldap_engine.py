@@ -385,13 +385,67 @@ async def test_a_check_in_works_after_the_password_policy_is_deleted(directory: 
     assert not logs_in(directory, dn, checkout["password"])
 
 
-async def test_changing_the_dn_of_a_static_role_warns_that_it_needs_a_rotation(directory: Slapd) -> None:
+async def test_an_account_that_rejects_passwords_does_not_block_its_library(directory: Slapd) -> None:
     rig = await started(directory)
-    role = {"username": "app", "dn": add_account(directory, "old-app"), "rotation_period": "1h"}
-    await rig.ask("update", "ldap/static-role/app", role)
-    assert not (await rig.respond("update", "ldap/static-role/app", role)).warnings
+    dns = {name: add_account(directory, name) for name in ("rejecting", "accepting")}
+    await rig.ask("update", "ldap/library/team", {"service_account_names": list(dns)})
+    delete_entry(directory, dns["rejecting"])
+    add_entry_without_password(directory, "rejecting")
+    with pytest.raises(FailedPrecondition):
+        await rig.ask("update", "ldap/library/team/check-out")
+    checkout = await rig.ask("update", "ldap/library/team/check-out")
+    assert logs_in(directory, dns["accepting"], checkout["password"])
+
+
+def add_entry_without_password(directory: Slapd, name: str) -> None:
+    """Add an entry whose object class does not allow a password."""
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.add(f"uid={name},{PEOPLE}", "account")
+
+
+async def with_static_role(directory: Slapd, name: str, **more: Any) -> CoreNode:
+    rig = await started(directory)
+    role = {"username": name, "dn": add_account(directory, name), "rotation_period": "1h"}
+    await rig.ask("update", "ldap/static-role/app", role | more)
+    return rig
+
+
+async def test_a_static_role_serves_the_password_of_its_new_dn(directory: Slapd) -> None:
+    rig = await with_static_role(directory, "old-app")
+    before = await rig.ask("read", "ldap/static-cred/app")
     dn = add_account(directory, "new-app")
-    [warning] = (await rig.respond("update", "ldap/static-role/app", {"dn": dn})).warnings
-    assert "rotate-role" in warning
-    await rig.ask("update", "ldap/rotate-role/app")
-    assert logs_in(directory, dn, (await rig.ask("read", "ldap/static-cred/app"))["password"])
+    await rig.ask("update", "ldap/static-role/app", {"dn": dn})
+    after = await rig.ask("read", "ldap/static-cred/app")
+    assert logs_in(directory, dn, after["password"])
+    assert before["password"] not in after.values()
+    await rig.ask("update", "ldap/static-role/app", {"dn": ""})
+    assert logs_in(directory, before["dn"], (await rig.ask("read", "ldap/static-cred/app"))["password"])
+
+
+async def test_a_moved_account_keeps_its_password(directory: Slapd) -> None:
+    rig = await with_static_role(directory, "moving")
+    before = await rig.ask("read", "ldap/static-cred/app")
+    with ldap3.Connection(directory.plain, MANAGER, PASSWORDS["manager"]) as manager:
+        assert manager.modify_dn(before["dn"], "uid=moved")
+    await rig.ask("update", "ldap/static-role/app", {"dn": f"uid=moved,{PEOPLE}"})
+    after = await rig.ask("read", "ldap/static-cred/app")
+    assert after["password"] == before["password"]
+    assert logs_in(directory, after["dn"], after["password"])
+
+
+async def test_a_mistyped_dn_leaves_the_static_role_unchanged(directory: Slapd) -> None:
+    rig = await with_static_role(directory, "typed")
+    before = await rig.ask("read", "ldap/static-cred/app")
+    with pytest.raises(FailedPrecondition):
+        await rig.ask("update", "ldap/static-role/app", {"dn": f"uid=mistyped,{PEOPLE}", "rotation_period": "9h"})
+    assert await rig.ask("read", "ldap/static-cred/app") == {**before, "ttl": mock.ANY}
+    rig.jobs.advance(3610)
+    await rig.jobs.run_periodic()
+    assert not logs_in(directory, before["dn"], before["password"])
+
+
+async def test_a_new_dn_does_not_cause_the_skipped_first_rotation(directory: Slapd) -> None:
+    rig = await with_static_role(directory, "skipped", skip_import_rotation=True)
+    dn = add_account(directory, "also-skipped")
+    await rig.ask("update", "ldap/static-role/app", {"dn": dn})
+    assert logs_in(directory, dn, "earlier")

@@ -42,6 +42,9 @@ class FakeDirectory(LdapClient):
     def find_first_account(self, config: Config, usernames: Sequence[str], until: Deadline) -> str:
         return usernames[0]
 
+    def has_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> bool:
+        return False
+
     def set_password(self, config: Config, username: str, dn: str, password: str, until: Deadline) -> None:
         if username == "nobody":
             raise NothingDone(FailedPrecondition("there is no such account"))
