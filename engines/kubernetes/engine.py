@@ -151,7 +151,7 @@ class KubernetesEngine:
     help = "Dynamic Kubernetes service account tokens, compatible with Vault's Kubernetes engine."
     presentation = EnginePresentation(
         response_fields=(
-            *unmasked("name service_account_name service_account_namespace"),
+            *unmasked("name service_account_name service_account_namespace can_create_tokens"),
             *masked("service_account_token"),
         )
     )
@@ -276,14 +276,14 @@ class KubernetesEngine:
         view.delete(CONFIG)
         return Response()
 
-    async def check(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
-        """Verify that the API server allows the engine to create tokens."""
+    async def check(self, ctx: HandlerContext, view: StorageView) -> Response:
+        """Verify that the API server allows the engine to create tokens. Vault's API has no body for a success."""
         config = await _config(view)
 
         async def do(context: SideEffectContext) -> None:
             await self._threads(self._cluster.check, config, context.until)
 
-        return Response(act=SideEffect(do=do))
+        return Response(data=None if ctx.vault_api else {"can_create_tokens": True}, act=SideEffect(do=do))
 
     async def write_role(self, ctx: HandlerContext, view: StorageView) -> Response:
         """Create or update a role. Omitted parameters keep their values."""

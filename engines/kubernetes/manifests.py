@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from holdfast.core.plugin import Text
-from holdfast.core.plugin.helpers.label_selectors import parse_document
+from holdfast.core.plugin.helpers.label_selectors import expand_json_tabs, parse_document
 from holdfast.proto.errors import InvalidArgument
 
 RULE_FIELDS = ("apiGroups", "resources", "resourceNames", "nonResourceURLs", "verbs")
@@ -21,8 +21,8 @@ class Rules(Text):
     kind: ClassVar[str] = "rules in JSON or YAML"
 
     def read(self, value: Any, name: str) -> Any:
-        """Validate the string and return it unchanged."""
-        text = super().read(value, name)
+        """Validate the string and return it, with spaces for the tabs of JSON."""
+        text = expand_json_tabs(super().read(value, name))
         if text and not parse_rules(text):
             raise InvalidArgument(
                 f'{name} must be {{"rules": [...]}}, as in a Kubernetes Role',

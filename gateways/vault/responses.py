@@ -31,6 +31,8 @@ NO_CONTENT = VaultResponse(204)
 NOT_FOUND = VaultResponse(404, b'{"errors":[]}')
 """Vault's response for a path that holds nothing. Its clients distinguish that from a path without a route."""
 
+_READS_WITHOUT_RESULT = Routes("kubernetes: check")
+
 _STORED_VERSION = (
     b'{"request_id":"%b","lease_id":"","renewable":false,"lease_duration":0,"data":{"data":%b,"metadata":%b},'
     b'"wrap_info":null,"warnings":null,"auth":null,"mount_type":"%b"}\n'
@@ -55,7 +57,8 @@ def build_response(response: Response, operation: Operation, route: ResolvedRout
         and response.wrap_info is None
         and not (response.warnings or response.lease_id or response.status)
     ):
-        return NOT_FOUND if operation in (Operation.READ, Operation.LIST) else NO_CONTENT
+        expects_data = operation in (Operation.READ, Operation.LIST) and route not in _READS_WITHOUT_RESULT
+        return NOT_FOUND if expects_data else NO_CONTENT
     if operation is Operation.LIST and data is not None and not data.get("keys", True):
         return NOT_FOUND
     if data is not None:

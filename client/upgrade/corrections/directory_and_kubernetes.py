@@ -12,10 +12,20 @@ CORRECTIONS = (
         check="the objects that your applications use",
     ),
     Correction(
+        area="Kubernetes checks and JSON",
+        change="A successful `kubernetes/check` has HTTP status 204 instead of 404, and `holdfast read` exits"
+        " with 0 instead of 2. Rules and namespace selectors in JSON may contain tabs, which are stored as spaces",
+        action="",
+        reason="Vault",
+        check="the statuses that your scripts expect",
+    ),
+    Correction(
         area="LDAP libraries and static roles",
         change="A check-out skips accounts that are no longer in the directory, and a check-in works after"
-        " `password_policy` is deleted. Both used to fail. Changing a static role's `dn` causes a warning",
-        action="",
+        " `password_policy` is deleted. Both used to fail. An account that rejects a new password is tried last."
+        " Changing a static role's `dn` to another account rotates that account's password, or fails if it cannot."
+        " The role used to return the previous account's password",
+        action="Move or create an account before you write its `dn` to a static role",
         reason="safety",
         check="the accounts in your directory",
     ),

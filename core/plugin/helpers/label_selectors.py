@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
@@ -33,6 +34,15 @@ def parse_document(text: str) -> Any:
         return None
 
 
+def expand_json_tabs(text: str) -> str:
+    """Replace the tabs of valid JSON with spaces, because `parse_document` rejects them. Other text is unchanged."""
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError):
+        return text
+    return text.replace("\t", " ")
+
+
 @dataclass(frozen=True, kw_only=True)
 class Selector(Text):
     """A label selector parameter: a JSON or YAML string with matchLabels and matchExpressions."""
@@ -41,8 +51,8 @@ class Selector(Text):
     kind: ClassVar[str] = "label selector in JSON or YAML"
 
     def read(self, value: Any, name: str) -> Any:
-        """Validate the string and return it unchanged."""
-        text = super().read(value, name)
+        """Validate the string and return it, with spaces for the tabs of JSON."""
+        text = expand_json_tabs(super().read(value, name))
         try:
             if text:
                 matches_selector(text, {})

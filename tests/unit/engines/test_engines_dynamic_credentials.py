@@ -1,6 +1,7 @@
 """Dynamic credential engines with fake backends: templates, policies, check-outs and static roles."""
 
 import asyncio
+import json
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -201,6 +202,51 @@ async def test_account_is_not_checked_in_during_checkout(directory: LostResponse
     await rig.ask("update", "ldap/library/team/check-out")
     assert refusals
     assert (await rig.ask("update", "ldap/library/manage/team/check-in"))["check_ins"] == ["svc"]
+
+
+@pytest.mark.parametrize("ending", ["check-in", "abandoned check-in", "revocation"])
+async def test_slow_end_of_checkout_spares_next_password(directory: LostResponseDirectory, ending: str) -> None:
+    library = {"service_account_names": "svc"}
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "library/team": library})
+    lease_id = (await rig.respond("update", "ldap/library/team/check-out")).lease_id
+    is_sent = asyncio.Event()
+    passwords_set_meanwhile = asyncio.get_running_loop().create_future()
+
+    async def check_out_again() -> str:
+        await is_sent.wait()
+        await rig.ask("update", "ldap/library/team/check-in")
+        return str((await rig.ask("update", "ldap/library/team/check-out"))["password"])
+
+    async def delay() -> None:
+        if ending == "abandoned check-in":
+            slow.cancel()
+        is_sent.set()
+        await asyncio.wait([next_password], timeout=0.2)  # a chance to overtake; the test passes with any duration
+        passwords_set_meanwhile.set_result(directory.given[1:])
+
+    next_password = asyncio.create_task(check_out_again())
+    meanwhile(directory, "set_password", delay)
+    if ending == "revocation":
+        slow = asyncio.create_task(rig.ask("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True}))
+    else:
+        slow = asyncio.create_task(rig.ask("update", "ldap/library/team/check-in"))
+    await asyncio.wait([slow, next_password])
+    assert await passwords_set_meanwhile == []
+    assert directory.given[-1] == await next_password
+
+
+async def test_interrupted_change_of_dn_never_serves_previous_password(directory: LostResponseDirectory) -> None:
+    role = {"username": "app", "dn": "cn=old", "rotation_period": "1h"}
+    rig = await mounted_node(LdapEngine(directory), {"config": CONFIG, "static-role/app": role})
+    directory.answers = False
+    with pytest.raises(Unavailable):
+        await rig.ask("update", "ldap/static-role/app", {"dn": "cn=new"})
+    with pytest.raises(FailedPrecondition):
+        await rig.ask("read", "ldap/static-cred/app")
+    directory.answers = True
+    rig.jobs.advance(LATE_S + 2 * SLOT_S)
+    await rig.jobs.run_periodic()
+    assert (await rig.ask("read", "ldap/static-cred/app"))["password"] == directory.given[-1] != directory.given[0]
 
 
 async def test_concurrent_checkouts_get_distinct_accounts(directory: LostResponseDirectory) -> None:
@@ -429,3 +475,21 @@ async def test_gcp_settings_that_are_written_before_the_credentials_are_retained
     await rig.ask("update", "gcp/config", {"credentials": credentials()})
     config = await rig.ask("read", "gcp/config", lenient=False)
     assert (config["ttl"], bool(config["service_account_email"])) == (3600, True)
+
+
+async def test_kubernetes_role_accepts_json_indented_with_tabs() -> None:
+    rules = [{"resources": ["pods"], "resourceNames": ["a\tb"], "verbs": ["get"]}]
+    role = {
+        "generated_role_rules": json.dumps({"rules": rules}, indent="\t"),
+        "allowed_kubernetes_namespace_selector": json.dumps({"matchLabels": {"tier": "web"}}, indent="\t"),
+    }
+    rig = await mounted_node(KubernetesEngine(FakeCluster()), {"roles/web": role})
+    stored = await rig.ask("read", "kubernetes/roles/web")
+    assert parse_rules(stored["generated_role_rules"]) == rules
+    assert matches_selector(stored["allowed_kubernetes_namespace_selector"], {"tier": "web"})
+
+
+async def test_successful_kubernetes_check_has_a_result() -> None:
+    config = {"kubernetes_host": "https://127.0.0.1:1", "service_account_jwt": "token"}
+    rig = await mounted_node(KubernetesEngine(FakeCluster()), {"config": config})
+    assert await rig.ask("read", "kubernetes/check", lenient=False) == {"can_create_tokens": True}

@@ -33,7 +33,7 @@ from holdfast.proto.errors import (
 )
 
 MOUNTS = {"secret/": "kv", "db/": "database", "team/db/": "database", "auth/corp/": "ldap"} | {
-    f"{prefix}{engine}/": engine for prefix in ("", "auth/") for engine in ("aws", "gcp", "ldap")
+    f"{prefix}{engine}/": engine for prefix in ("", "auth/") for engine in ("aws", "gcp", "kubernetes", "ldap")
 }
 
 
@@ -269,3 +269,8 @@ def test_invalid_token_gets_openid_error_format() -> None:
 def test_renewing_an_expired_lease_fails_with_exactly_vaults_message() -> None:
     status, body, *_ = error_response(NotFound("the lease has expired"), "sys/leases/renew", "PUT")
     assert (status, json.loads(body)) == (400, {"errors": ["lease not found"]})
+
+
+@pytest.mark.parametrize(("path", "expected"), [("kubernetes/check", NO_CONTENT), ("secret/check", NOT_FOUND)])
+def test_successful_connection_check_is_not_reported_as_missing(path, expected):
+    assert responses.build_response(Response(), Operation.READ, route_of(path), "id") == expected
