@@ -46,8 +46,8 @@ MUTANTS = (
         Edit(
             "core/identity/mfa/logins.py",
             "enforce_login_mfa",
-            "proven = set[str]()\nfor name, methods in methods_by_enforcement.items(): ...",
-            "proven = set[str]()\nfor name, methods in list(methods_by_enforcement.items())[:1]: ...",
+            "checked = set[str]()\nfor name, methods in methods_by_enforcement.items(): ...",
+            "checked = set[str]()\nfor name, methods in list(methods_by_enforcement.items())[:1]: ...",
         ),
         _factor("all_enforcements_apply_and_share_code_per_method"),
     ),

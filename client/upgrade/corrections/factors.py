@@ -55,4 +55,11 @@ CORRECTIONS = (
         reason="security",
         check="your clients and scripts",
     ),
+    Correction(
+        area="logins with several MFA methods",
+        change="A missing code is reported even if another code is wrong",
+        action="",
+        reason="security",
+        check="your clients and scripts",
+    ),
 )

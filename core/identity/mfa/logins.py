@@ -167,9 +167,11 @@ async def enforce_login_mfa(
         )
     # Where several entities have a factor, that of the entity which an enforcement singles out counts.
     owners = [*(id_ for ids in sorted((ids for _, ids in applicable), key=len) for id_ in ids), *subjects]
-    proven = set[str]()
+    # A wrong code does not end the loop. Otherwise, a later method's error would reveal a correct code without a write.
+    is_correct = True
+    checked = set[str]()
     for name, methods in methods_by_enforcement.items():
-        if any(method.id in proven for method in methods):
+        if any(method.id in checked for method in methods):
             continue
         supplied = [(method, code) for method in methods if (code := at.codes.of(method))]
         if not supplied:
@@ -178,9 +180,14 @@ async def enforce_login_mfa(
                 f" {' or '.join(method.display_name for method in methods) or 'a deleted method: ask an operator'}"
             )
         method, code = supplied[0]
-        if not await factors.verify_code(view, await _owner(view, owners, method.id) or entity_id, method, code, now):
-            return Response(refusal=WRONG_CODE_MESSAGE)
-        proven.add(method.id)
+        owner = await _owner(view, owners, method.id) or entity_id
+        if is_correct:
+            is_correct = await factors.verify_code(view, owner, method, code, now)
+        else:
+            await factors.confirm_code(view, owner, method, code, now)
+        checked.add(method.id)
+    if not is_correct:
+        return Response(refusal=WRONG_CODE_MESSAGE)
     _delete_pending(txn, at)
     return None
 

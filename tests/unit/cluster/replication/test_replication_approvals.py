@@ -12,7 +12,7 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.replication import wire
 from holdfast.engines.pki import PkiEngine
-from holdfast.proto.errors import InvalidArgument, NotFound, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import InvalidArgument, NotFound, OutcomeUnknown, PermissionDenied, Unavailable
 
 UNWRAP = "sys/wrapping/unwrap"
 
@@ -98,3 +98,18 @@ async def test_correct_code_is_not_revealed_while_wrong_ones_cannot_be_counted()
         for code in ("wrong", correct):
             with pytest.raises(Unavailable, match="without its primary"):
                 await them.ask("ada", "read", "secret/data/missing", mfa=(f"phone:{code}",))
+
+
+@virtual
+async def test_missing_second_code_does_not_reveal_whether_the_first_is_correct() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        them = await with_requester(secondary, rule(""))
+        phone, key = await them.phone("ada")
+        tablet = (await secondary.ask("update", "identity/mfa/method/totp", {"issuer": "A"}))["method_id"]
+        for name, method in (("first", phone), ("second", tablet)):
+            enforcement = {"mfa_method_ids": [method], "auth_method_types": ["userpass"]}
+            await secondary.ask("update", f"identity/mfa/login-enforcement/{name}", enforcement)
+        secondary.disconnect(primary)
+        for code in ("wrong", key.code(int(secondary.time) // 30)):
+            with pytest.raises(PermissionDenied, match="second requires an MFA code"):
+                await them.ask("ada", "update", "auth/userpass/login/ada", {"password": "ada"}, mfa=(f"phone:{code}",))
