@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal, NamedTuple
 
+from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.sync import Client
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied
 
@@ -57,7 +58,7 @@ def _check_quorum(cluster: Cluster) -> Verdict:
 
 
 def _check_unseal_keys(cluster: Cluster) -> Verdict:
-    status = cluster.client.sys.seal_status()
+    status = read_cluster_status(cluster.client)
     return _check_stored_keys(cluster) or judge_unseal_keys(status.threshold, status.shares)
 
 

@@ -12,6 +12,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from typing import Any
 
+from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.durations import format_duration
 from holdfast.client.migration.exact_copy import ExactCopy
 from holdfast.client.migration.fidelity import CHANGED, CHANGED_FOR_AZURE, CURRENT, find_changes, reads_as
@@ -170,7 +171,7 @@ class Target:
     @cached_property
     def _imports_exactly(self) -> bool:
         """Whether the cluster's `import/` accepts version IDs, staging labels, strings and authors."""
-        return not self._client.sys.seal_status().version.startswith(("0.1.", "0.2.", "0.3."))
+        return not read_cluster_status(self._client).version.startswith(("0.1.", "0.2.", "0.3."))
 
     def _compare_mount(self, document: Document, serving: str) -> tuple[Outcome, str]:
         """Compare a KV mount with the target's mount at `serving`, and replace that mount if it differs and is empty.

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.local_errors import LocalError
 from holdfast.client.upgrade.survey import Survey, is_kv_v1
 from holdfast.proto.errors import HoldfastError
@@ -244,7 +245,7 @@ def fencing(survey: Survey) -> Findings:
 
 def vault_import(survey: Survey) -> Findings:
     """Find an import of a Vault snapshot."""
-    if state := survey.client.sys.seal_status().import_state:
+    if state := read_cluster_status(survey.client).import_state:
         yield f"sys/import: {state}"
 
 

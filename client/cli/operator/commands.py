@@ -12,6 +12,7 @@ from holdfast.client.cli.app import SETTINGS, App, Group, ignored_yes_option, pa
 from holdfast.client.cli.errors import EXIT_LOCAL, EXIT_REMOTE, format_for_stderr
 from holdfast.client.cli.output import Format, table
 from holdfast.client.cli.status import status_facts, status_text
+from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.local_errors import LocalError
 from holdfast.common.openpgp import dearmor
 from holdfast.proto.errors import HoldfastError
@@ -270,8 +271,8 @@ def _on_one_line(text: str) -> str:
 def _show_whether_initialized(app: App) -> int:
     """Print the result of `operator init -status` and return the exit code."""
     try:
-        with app.client(max_retries=0) as client:
-            initialized = client.sys.seal_status().initialized
+        with app.client() as client:
+            initialized = read_cluster_status(client).initialized
     except HoldfastError as error:
         click.echo(format_for_stderr(error, app.format), err=True)
         return EXIT_LOCAL

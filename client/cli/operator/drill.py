@@ -18,6 +18,7 @@ import yaml
 
 from holdfast import installation
 from holdfast.client.cli.app import SETTINGS, App, Command, pass_app
+from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.config import lookup
 from holdfast.client.durations import parse_duration
 from holdfast.client.local_errors import LocalError
@@ -151,8 +152,8 @@ def _shape(app: App, config: str | None, arguments: Mapping[str, Any]) -> dict[s
 def _shape_from_cluster(app: App) -> dict[str, Any]:
     """Read the number of nodes, shares and the threshold from the configured cluster."""
     try:
-        with app.client(max_retries=0) as client:
-            status = client.sys.seal_status()
+        with app.client() as client:
+            status = read_cluster_status(client)
             if not status.initialized:
                 return {}
             try:

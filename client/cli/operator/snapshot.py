@@ -14,6 +14,7 @@ from holdfast.client.cli.errors import Declined
 from holdfast.client.cli.operator.restore_repair import repair
 from holdfast.client.cli.operator.safety_copy import safety_copy, skip_option
 from holdfast.client.cli.output import pairs, table, timestamp
+from holdfast.client.cluster_status import read_cluster_status
 from holdfast.client.snapshot_files import SnapshotInfo, inspect
 
 if TYPE_CHECKING:
@@ -134,7 +135,7 @@ def restore(app: App, file: Path, *, force: bool, drill: bool, skip_safety_copy:
     meter = Meter("Restoring")
     with app.client() as client:
         if not app.shows_requests:
-            target = client.sys.seal_status()
+            target = read_cluster_status(client)
             if force and not (drill or target.drill) and target.cluster_id != info.metadata.cluster_id:
                 click.echo(_ORIGINAL_MAY_RUN.format(name=info.metadata.cluster_name), err=True)
             if app.interactive and not yes:

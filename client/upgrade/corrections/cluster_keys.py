@@ -15,6 +15,14 @@ CORRECTIONS = (
         check="your restore procedure",
     ),
     Correction(
+        area="commands with several addresses",
+        change="`snapshot restore`, `operator init -status`, `operator drill`, `diagnose -production`, `upgrade-check`"
+        " and `migrate` ask another node if the first is down, sealed or uninitialized",
+        action="Pass `-address` to ask `operator init -status` about one node",
+        reason="safety",
+        check="your scripts",
+    ),
+    Correction(
         area="health of the Azure seal",
         change="A node with a client secret that cannot reach Azure's login service reports `unreachable`, not"
         " `refused`",
