@@ -12,10 +12,20 @@ CORRECTIONS = (
         check="when your clients write",
     ),
     Correction(
+        area="finished rotations",
+        change="An HTTP rotator's `finishSecret` is not repeated once its version has been replaced. `AWSPENDING` on"
+        " the version of a finished rotation no longer blocks the next, and repeating its request starts no rotation",
+        action="Expect the rotations that `attention` lists as not finished to resume",
+        reason="safety",
+        check="when your clients write",
+    ),
+    Correction(
         area="alternating MariaDB users",
         change="A rotation no longer copies the privileges of `NAME_clone` to an existing `NAME`, which undid a"
-        " `REVOKE`",
-        action="Review the privileges of both users. Grant to `NAME`, and revoke from both",
+        " `REVOKE`. `NAME_clone` loses the privileges that `NAME` lacks, and also gets its roles, column and routine"
+        " privileges, and `REQUIRE SSL`. An administrator who cannot read privileges no longer creates a user without"
+        " any",
+        action="Review the privileges of `NAME`, and check that the rotator's administrator may grant them",
         reason="security",
         check="the privileges in your databases",
     ),

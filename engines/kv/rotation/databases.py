@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Protocol
 
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.side_effects import Deadline
+from holdfast.engines.kv.rotation.mariadb import COPY_PRIVILEGES
 from holdfast.engines.kv.rotation.rotators import DATABASES, Rotator
 from holdfast.proto.errors import FailedPrecondition
 
@@ -78,25 +79,7 @@ END $holdfast$""",
         "{{username}}:{{password}}@tcp({{host}}:{{port}})/{{dbname}}",
         "SET PASSWORD = PASSWORD('{{new}}')",
         (
-            # An existing original never gets its clone's privileges, because that would undo a REVOKE.
-            """BEGIN NOT ATOMIC
-  DECLARE copies BOOLEAN DEFAULT '{{name}}' = '{{first}}_clone' OR NOT EXISTS (
-    SELECT 1 FROM information_schema.user_privileges WHERE grantee = '''{{name}}''@''%'''
-  );
-  CREATE USER IF NOT EXISTS '{{name}}'@'%' IDENTIFIED BY '{{new}}';
-  FOR found IN (
-    SELECT CONCAT('GRANT ', privilege_type, ' ON *.* TO ') AS told FROM information_schema.user_privileges
-      WHERE grantee = '''{{first}}''@''%''' AND privilege_type <> 'USAGE'
-    UNION SELECT CONCAT('GRANT ', privilege_type, ' ON `', table_schema, '`.* TO ')
-      FROM information_schema.schema_privileges WHERE grantee = '''{{first}}''@''%'''
-    UNION SELECT CONCAT('GRANT ', privilege_type, ' ON `', table_schema, '`.`', table_name, '` TO ')
-      FROM information_schema.table_privileges WHERE grantee = '''{{first}}''@''%'''
-  ) DO
-    IF copies THEN
-      EXECUTE IMMEDIATE CONCAT(found.told, '''{{name}}''@''%''');
-    END IF;
-  END FOR;
-END""",
+            COPY_PRIVILEGES,
             "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{new}}'",
         ),
         # One user name can belong to several accounts, one per client host, each with its own password.

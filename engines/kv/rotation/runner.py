@@ -26,6 +26,7 @@ from holdfast.core.plugin.helpers.due_index import due_at, review_due
 from holdfast.core.plugin.helpers.http_json import Server
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
+from holdfast.core.plugin.replicas import read_without_retries
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, LoginRejected, NothingDone, Threads
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import ROTATION, with_actors
@@ -45,7 +46,7 @@ from holdfast.engines.kv.rotation.rotators import DATABASES, HTTP, Rotator, find
 from holdfast.engines.kv.rotation.state import FOLDER, STEPS, Rotation, due_immediately, save_rotation, start_fields
 from holdfast.engines.kv.rotation.transit_keys import check_current_key, digest_of
 from holdfast.engines.kv.secret import Secret
-from holdfast.engines.kv.stages import CURRENT, PENDING
+from holdfast.engines.kv.stages import CURRENT, PENDING, PREVIOUS
 from holdfast.engines.kv.transit_encryption import transit_decrypt, transit_encrypt
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, PermissionDenied
 
@@ -173,9 +174,18 @@ class _RotationStep:
         return await self._finished(rotator)
 
     async def _call(self, rotator: Rotator, step: int) -> Rotation:
+        if step == len(STEPS) - 1 and await self._was_current():
+            return self._done()  # repeating the step would undo the later change
         with self._context.extend_timeout(rotator.timeout), in_lane(self._rotation.rotator):
             await _threads(_call_http_rotator, rotator, self._event(step), Deadline(rotator.timeout))
         return self._at(step + 1)
+
+    async def _was_current(self) -> bool:
+        """Return whether the new version became current, and has since been replaced."""
+        # The function is about to write the secret, which must not make this step conflict.
+        secret = await read_without_retries(self._view, self._secret())
+        number = secret.number_of(self._rotation.version_id)
+        return number is not None and number != secret.current and number == secret.labels().get(PREVIOUS)
 
     def _halted(self, problem: str) -> Rotation:
         """Stop a restored rotation whose value is not known to work. Further tests could lock the account."""
@@ -201,7 +211,7 @@ class _RotationStep:
         if not due or due > self._now:
             return msgspec.structs.replace(rotation, due=due, tries=0, problem="")
         version_id = self._context.random_bytes(16).hex()
-        after = msgspec.structs.replace(rotation, **start_fields(secret, version_id, self._now))
+        after = msgspec.structs.replace(rotation, **start_fields(rotation, secret, version_id, self._now))
         await self._store(secret, secret.with_promise(version_id))
         await intents.mark_current(self._view, self._path)
         return after
@@ -222,9 +232,10 @@ class _RotationStep:
         }
 
     async def _confirmed(self) -> Rotation:
-        """Verify that an HTTP rotator's last step made the new version current."""
+        """Verify that an HTTP rotator's last step made the new version current. A later write may have replaced it."""
         secret = await self._secret()
-        if secret.number_of(self._rotation.version_id) != secret.current:
+        number = secret.number_of(self._rotation.version_id)
+        if number is None or number > secret.current:
             failed = msgspec.structs.replace(self._rotation, step=len(STEPS) - 1, due=self._now + PAUSE_S)
             problem = f"the rotator finished without moving {CURRENT} to the new version"
             return msgspec.structs.replace(failed, tries=failed.tries + 1, problem=problem)

@@ -27,7 +27,7 @@ from holdfast.engines.kv.records import load, load_for_update, not_found, store
 from holdfast.engines.kv.rotation.rotators import find_rotator
 from holdfast.engines.kv.rotation.transit_keys import check_key_access, digest_of
 from holdfast.engines.kv.secret import Secret
-from holdfast.engines.kv.stages import CURRENT, PENDING
+from holdfast.engines.kv.stages import PENDING
 from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
@@ -157,18 +157,29 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     await check_key_access(ctx, view, secret, rotator)
     after = msgspec.structs.replace(after, rotator_digest=digest_of(rotator))
     now = ctx.now.timestamp()
-    if ctx.data["immediately"]:
+    number = secret.number_of(ctx.data["version_id"])
+    is_late_retry = ctx.data["immediately"] and number is not None and _is_finished(after, secret, number)
+    if ctx.data["immediately"] and not is_late_retry:
         version_id = ctx.data["version_id"] or str(uuid.UUID(bytes=ctx.random_bytes(16), version=4))
         if before is not None and before.version_id == version_id:
             return _to_response(after, now)  # a retried request
-        after = msgspec.structs.replace(after, **start_fields(secret, version_id, now))
-        await store(ctx, view, secret, secret.with_promise(version_id))
+        after = msgspec.structs.replace(after, **start_fields(after, secret, version_id, now))
+        await store(ctx, view, secret, secret.with_promise(version_id if number is None else ""))
         await intents.mark_current(view, f"{FOLDER}/{secret.id}")
     elif not after.version_id:
         after = msgspec.structs.replace(after, due=after.next(now), tries=0, problem="")
         await store(ctx, view, secret, secret.with_promise(secret.promised))
     save_rotation(view, secret.id, before, after)
+    if is_late_retry:
+        return Response(data=rotation_details(after, now) | {"version_id": ctx.data["version_id"]})
     return _to_response(after, now)
+
+
+def _is_finished(rotation: Rotation, secret: Secret, number: int) -> bool:
+    """Return whether a version is from the last finished rotation or earlier, and is current or superseded."""
+    if number == secret.number_of(rotation.version_id):
+        return False
+    return number <= secret.current and secret.versions[number].created.timestamp() <= rotation.rotated
 
 
 def due_immediately(now: float) -> float:
@@ -179,10 +190,14 @@ def due_immediately(now: float) -> float:
     return now - SLOT_S
 
 
-def start_fields(secret: Secret, version_id: str, now: float) -> dict[str, Any]:
-    """Return the `Rotation` fields that start a rotation. Raise FailedPrecondition if a version is pending."""
-    labels = secret.labels()
-    if secret.promised or labels.get(PENDING) not in (None, labels.get(CURRENT)):
+def start_fields(rotation: Rotation, secret: Secret, version_id: str, now: float) -> dict[str, Any]:
+    """Return the `Rotation` fields that start a rotation. Raise FailedPrecondition if a version is pending.
+
+    A rotation function may leave AWSPENDING on the version that it made current. That version is not pending.
+    """
+    labelled = secret.labels().get(PENDING, secret.current)
+    is_pending = labelled != secret.current and not _is_finished(rotation, secret, labelled)
+    if secret.promised or is_pending:
         raise FailedPrecondition(
             f"a previous rotation is not finished and will be retried: check its status, or remove {PENDING}"
             " from its version",

@@ -417,3 +417,73 @@ async def test_rotation_does_not_grant_a_revoked_privilege_again(mariadb: MysqlS
     login = await rotate()
     with pytest.raises(pymysql.OperationalError, match="SELECT command denied"):
         mariadb.sql("SELECT name FROM shop.things", **login)
+
+
+async def alternating_node(mariadb: MysqlServer, user: str, admin: str = ADMIN) -> CoreNode:
+    rig = await rotation_node(Connections(), type="mariadb", hosts=["127.0.0.1"], admin="admin")
+    mariadb.sql(f"CREATE USER {user} IDENTIFIED BY 'old'")
+    where = {"host": "127.0.0.1", "port": mariadb.port}
+    await rig.ask("update", "secret/data/admin", {"data": {"username": admin, "password": PASSWORD, **where}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": user, "password": "old", **where}})
+    return rig
+
+
+async def rotate_to(rig: CoreNode, user: str) -> None:
+    await rig.ask("update", "secret/rotation/app")
+    await rig.jobs.run_periodic(after_s=LATE_S + 10)
+    assert (await read_app_secret(rig))["username"] == user, await rig.ask("read", "secret/rotation/app")
+
+
+def show_grants(mariadb: MysqlServer, user: str) -> set[str]:
+    rows = mariadb.sql(f"SHOW GRANTS FOR {user}")
+    return {grant.partition(" IDENTIFIED BY")[0].replace(f"`{user}`", "USER") for (grant,) in rows}
+
+
+async def test_clone_follows_grants_and_revocations_of_every_kind(mariadb: MysqlServer) -> None:
+    rig = await alternating_node(mariadb, "mirrored")
+    mariadb.sql("CREATE USER MIRRORED; GRANT DELETE ON shop.* TO MIRRORED")
+    mariadb.sql("CREATE ROLE `a``role`; CREATE PROCEDURE shop.report() SELECT 1")
+    privileges = (
+        "PROCESS ON *.*",
+        r"ALL ON `a\_``ü`.*",
+        "SELECT ON shop.things",
+        "UPDATE (name) ON shop.things",
+        "EXECUTE, ALTER ROUTINE ON PROCEDURE shop.report",
+        "`a``role`",
+    )
+    grants = [f"GRANT {privilege} TO mirrored" for privilege in privileges]
+    revocations = [f"REVOKE {privilege} FROM mirrored" for privilege in privileges]
+    for statements in (
+        [*grants, "SET DEFAULT ROLE `a``role` FOR mirrored"],
+        ["SET DEFAULT ROLE NONE FOR mirrored", *revocations, "GRANT SELECT (name) ON shop.things TO mirrored"],
+        ["GRANT SELECT ON shop.things TO mirrored"],
+        ["REVOKE ALL PRIVILEGES, GRANT OPTION FROM mirrored"],
+    ):
+        for statement in statements:
+            mariadb.sql(statement)
+        expected = show_grants(mariadb, "mirrored")
+        for user in ("mirrored_clone", "mirrored"):
+            await rotate_to(rig, user)
+            assert show_grants(mariadb, user) == expected
+
+
+async def test_administrator_who_cannot_read_privileges_needs_an_existing_clone(mariadb: MysqlServer) -> None:
+    mariadb.sql(f"GRANT CREATE USER ON *.* TO helpdesk IDENTIFIED BY '{PASSWORD}'")
+    rig = await alternating_node(mariadb, "hidden", admin="helpdesk")
+    await rotate_to(rig, "hidden")
+    assert "1396" in (await rig.ask("read", "secret/rotation/app"))["problem"]
+    mariadb.sql("CREATE USER hidden_clone; GRANT SELECT ON shop.* TO hidden_clone")
+    await rig.jobs.run_periodic(after_s=30)
+    value = await read_app_secret(rig)
+    assert mariadb.sql("SELECT name FROM shop.things", user="hidden_clone", password=value["password"])
+
+
+async def test_clone_requires_tls_if_the_original_does(mariadb: MysqlServer) -> None:
+    rig = await alternating_node(mariadb, "private")
+    mariadb.sql("ALTER USER private REQUIRE SSL")
+    url = "{{username}}:{{password}}@tcp(127.0.0.1:{{port}})/?tls=skip-verify"
+    await rig.ask("update", "secret/rotators/default", {"type": "mariadb", "connection_url": url, "admin": "admin"})
+    await rotate_to(rig, "private_clone")
+    password = (await read_app_secret(rig))["password"]
+    with pytest.raises(pymysql.OperationalError):
+        mariadb.sql("SELECT 1", user="private_clone", password=password)

@@ -297,3 +297,23 @@ async def test_deleted_pending_version_does_not_become_current() -> None:
     await rig.jobs.run_periodic(after_s=30)
     assert "pending version is deleted" in (await rig.ask("read", "secret/rotation/app"))["problem"]
     assert (await read_app_secret(rig))["password"] == databases.users["app"] == "old"
+
+
+async def test_request_that_is_repeated_after_its_rotation_does_not_block_the_next() -> None:
+    rig = await rotation_node()
+    await rig.ask("update", "secret/data/app", {"text": "old"})
+    for letter, current in (("a", 2), ("a", 2), ("b", 3), ("a", 3), ("c", 4)):
+        started = await rig.ask("update", "secret/rotation/app", {"version_id": letter * 32})
+        assert started["version_id"] == letter * 32
+        await rig.jobs.run_periodic(after_s=10)
+        assert (await rig.ask("read", "secret/metadata/app"))["current_version"] == current
+
+
+async def test_cancelled_rotation_that_is_resumed_by_its_id_does_not_block_the_next() -> None:
+    rig = await start_during_outage(FakeDatabases(app="old"))
+    version_id = (await rig.ask("delete", "secret/rotation/app"))["version_id"]
+    await rig.ask("update", "secret/stages/app", {"stage": "AWSPENDING", "remove_from": version_id})
+    await rig.ask("update", "secret/rotation/app", {"version_id": version_id})
+    await rig.jobs.run_periodic(after_s=10)
+    assert (await read_app_secret(rig))["password"] != "old"
+    await rig.ask("update", "secret/rotation/app")

@@ -101,3 +101,36 @@ async def test_schedule_without_a_mark_in_the_metadata_is_shown_and_purged() -> 
     assert (await node.ask("read", "secret/metadata/app", {"details": True}))["rotation"]["after_days"] == 30
     await node.ask("update", "secret/purge/app")
     assert not await Transaction(node.consensus, node.barrier).list(f"{prefix}/rotation")
+
+
+async def rotate_until_label_is_moved(function: Any) -> CoreNode:
+    """Do what a function does, which leaves AWSPENDING in place. The node has not yet seen the result."""
+    node = await new_node(function)
+    old = (await node.ask("read", "secret/metadata/app", {"details": True}))["stages"]["AWSCURRENT"]
+    new = (await node.ask("update", "secret/rotation/app", {"schedule": "cron(0 0 * * ? *)"}))["version_id"]
+    await node.ask("update", "secret/data/app", {"text": "new", "version_id": new, "stages": ["AWSPENDING"]})
+    await node.jobs.run_periodic(after_s=10)
+    await node.ask("update", "secret/stages/app", {"stage": "AWSCURRENT", "move_to": new, "remove_from": old})
+    return node
+
+
+async def test_last_step_is_not_repeated_over_a_later_write(function: Any) -> None:
+    node = await rotate_until_label_is_moved(function)
+    await node.ask("update", "secret/data/app", {"text": "edited"})
+    function.events.clear()
+    await node.jobs.run_periodic(after_s=30)
+    assert not function.events
+    assert (await node.ask("read", "secret/rotation/app"))["last_rotated"]
+
+
+@pytest.mark.parametrize("is_scheduled", [False, True])
+async def test_write_after_a_finished_rotation_does_not_block_the_next(function: Any, *, is_scheduled: bool) -> None:
+    node = await rotate_until_label_is_moved(function)
+    await node.jobs.run_periodic(after_s=30)
+    for text in ("edited", "edited again"):
+        await node.ask("update", "secret/data/app", {"text": text})
+    function.events.clear()
+    if not is_scheduled:
+        await node.ask("update", "secret/rotation/app")
+    await node.jobs.run_periodic(after_s=86_400 if is_scheduled else 10)
+    assert function.events[0]["Step"] == "createSecret"
