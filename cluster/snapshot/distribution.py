@@ -23,7 +23,7 @@ from holdfast.cluster.raft.restore import fill
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.snapshot.save import Pacer
 from holdfast.cluster.snapshot.spool import Spool
-from holdfast.proto.errors import Fatal, HoldfastError, NotFound, StorageFailed, Unavailable
+from holdfast.proto.errors import Fatal, HoldfastError, NotFound, OutcomeUnknown, StorageFailed, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotReader
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.home import Reception
@@ -251,9 +251,33 @@ class Distribution:
         return b""
 
     async def prepare_on(self, member: str, sha256: bytes, holder: str) -> None:
-        """Make another member fetch a snapshot file and unpack it for a restore. Raises that member's error."""
+        """Make another member fetch a snapshot file and unpack it for a restore.
+
+        Raises that member's error, or OutcomeUnknown if it stops responding: a frozen process keeps its connections.
+        """
         request = msgspec.msgpack.encode(Prepare(sha256, holder))
-        await self._calls.call(member, PREPARE_CALL, request, timeout_s=PREPARE_TIMEOUT_S)
+        call = asyncio.ensure_future(self._calls.call(member, PREPARE_CALL, request, timeout_s=PREPARE_TIMEOUT_S))
+        silence = asyncio.create_task(self._wait_until_unresponsive(member, sha256))
+        try:
+            await asyncio.wait((call, silence), return_when=asyncio.FIRST_COMPLETED)
+            if not call.done():
+                raise silence.result()
+            call.result()
+        finally:
+            call.cancel()
+            silence.cancel()
+            await asyncio.gather(call, silence, return_exceptions=True)
+
+    async def _wait_until_unresponsive(self, member: str, sha256: bytes) -> OutcomeUnknown:
+        """Repeat a cheap call until a member does not respond to it, and return that error."""
+        while True:
+            await asyncio.sleep(PAUSE_S)
+            try:
+                await self._calls.call(member, NEEDED_CALL, sha256, timeout_s=CALL_TIMEOUT_S)
+            except OutcomeUnknown as error:
+                return error
+            except HoldfastError:
+                continue  # the member is busy, or the connection is lost, which ends its other calls too
 
     async def _serve_is_needed(self, caller: str, payload: bytes) -> bytes:
         del caller

@@ -17,7 +17,8 @@ CORRECTIONS = (
     Correction(
         area="commands with several addresses",
         change="`snapshot restore`, `operator init -status`, `operator drill`, `diagnose -production`, `upgrade-check`"
-        " and `migrate` ask another node if the first is down, sealed or uninitialized",
+        " and `migrate` ask another node if the first is down, sealed or uninitialized. A restore waits 30 s for"
+        " a member that does not respond, instead of ten minutes",
         action="Pass `-address` to ask `operator init -status` about one node",
         reason="safety",
         check="your scripts",
