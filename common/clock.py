@@ -11,9 +11,9 @@ AHEAD_S_MIN = 60.0
 """A stored time that is less far ahead is ordinary skew, which a schedule waits out."""
 
 
-def is_ahead(stored_s: float, latest_s: float) -> bool:
+def is_ahead(stored_s: float, latest_s: float, *, skew_s: float = AHEAD_S_MIN) -> bool:
     """Return whether a stored Unix time is later than it can be, so that a clock was wrong then or is wrong now."""
-    return stored_s > latest_s + AHEAD_S_MIN
+    return stored_s > latest_s + skew_s
 
 
 def elapsed_s() -> float:

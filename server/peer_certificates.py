@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from holdfast.common.clock import is_ahead
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server import pki
 from holdfast.server.config import GENERATED_SECRET, ConfigError, NodeConfig
@@ -113,7 +114,9 @@ class PeerCertificate:
 
     async def step(self, on_renewed: Callable[[], None]) -> float:
         """Renew the certificate if it is due, or is not yet valid because the clock was set back."""
-        if not -pki.BACKDATE / 2 < self._now() - self._issued < RENEW_AFTER:
+        now = self._now()
+        skew_s = pki.BACKDATE.total_seconds() / 2
+        if now - self._issued >= RENEW_AFTER or is_ahead(self._issued.timestamp(), now.timestamp(), skew_s=skew_s):
             issued = self._issue()
             on_renewed()
             self._issued = issued

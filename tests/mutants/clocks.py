@@ -34,7 +34,7 @@ MUTANTS = (
     Mutant(
         "wall_clock_step_stalls_schedules",
         "after a fast clock is corrected, passwords and keys no longer rotate",
-        Edit("common/clock.py", "is_ahead", "stored_s > latest_s + AHEAD_S_MIN", "False"),
+        Edit("common/clock.py", "is_ahead", "stored_s > latest_s + skew_s", "False"),
         (_TEST + "single_node_destroys_nothing_and_resumes_its_schedules",),
     ),
     Mutant(

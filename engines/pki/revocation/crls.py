@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.replicas import RecordVersion, read_without_retries, version_of
 from holdfast.engines.pki import records
@@ -148,7 +149,7 @@ async def rotate(ctx: HandlerContext, view: StorageView) -> Response:
     for authority in dict.fromkeys(issuer.authority for issuer in issuers.values() if issuer.key_id):
         await ledger.renew(view, authority, now_s)
     settings = await records.load_settings(view)
-    if settings.crl.since > now_s + CLOCK_SKEW_S:
+    if is_ahead(settings.crl.since, now_s, skew_s=CLOCK_SKEW_S):
         repaired = msgspec.structs.replace(settings.crl, since=now_s)
         records.save(view, "settings", msgspec.structs.replace(settings, crl=repaired))
     return Response(data={"success": True})

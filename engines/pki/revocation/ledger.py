@@ -15,6 +15,7 @@ from datetime import datetime
 import msgspec
 from cryptography import x509
 
+from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import FeatureLevel, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
@@ -221,7 +222,7 @@ async def _renew_shard(view: StorageView, shard: str, now_s: int) -> None:
 
 def not_ahead(stored: int, now_s: int) -> int:
     """Return a stored Unix time, or the present if a wrong clock must have written it."""
-    return stored if stored <= now_s + CLOCK_SKEW_S else now_s
+    return now_s if is_ahead(stored, now_s, skew_s=CLOCK_SKEW_S) else stored
 
 
 def _save_change(view: StorageView, shard: str, summary: Revocations, now_s: int) -> None:
