@@ -26,7 +26,7 @@ MUTANTS = (
     Mutant(
         "agent_renders_a_denied_lease",
         "a leased secret is written again after access to it was denied",
-        Edit(_SCHEDULE, "Graph.fail", "isinstance(error, _DENIALS)", "False"),
+        Edit(_SCHEDULE, "Graph.fail", "if isinstance(error, _DENIALS): ...\nelse: ...", "if False: ...\nelse: ..."),
         _TESTS,
     ),
     Mutant(

@@ -12,8 +12,9 @@ MUTANTS = (
         Edit(
             "auth/cert/revocation.py",
             "covers",
-            "return True",
-            "return listed.names_exactly(certificate.issuer.public_bytes(), key_id_of(certificate))",
+            "if not cas or is_signed_by(crl, cas[0]): return True",
+            "if not cas or is_signed_by(crl, cas[0]):\n"
+            "    return listed.names_exactly(certificate.issuer.public_bytes(), key_id_of(certificate))",
         ),
         ("tests/unit/auth/test_auth_cert_reissued_ca.py::test_revocation_applies_at_each_place_in_the_chain",),
     ),
@@ -23,8 +24,8 @@ MUTANTS = (
         Edit(
             "engines/pki/issuers/reconciliation.py",
             "publish_issuer",
-            "facts.is_root",
-            "facts.names.issuer == facts.names.subject",
+            "if facts.is_root: ...",
+            "if facts.names.issuer == facts.names.subject: ...",
         ),
         (f"{_PKI}revocations.py::test_revoked_issuer_with_its_parents_name_is_published",),
     ),

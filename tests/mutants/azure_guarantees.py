@@ -19,8 +19,8 @@ MUTANTS = (
         Edit(
             "engines/transit/merging.py",
             "_repeat_destruction",
-            "(await rules(merge.serving)).purge_protection",
-            "False",
+            "if merge.context.after_restore: ...\nelif (await rules(merge.serving)).purge_protection: ...\nelse: ...",
+            "if merge.context.after_restore: ...\nelif False: ...\nelse: ...",
         ),
         (f"{_UNSENT}::test_forced_change_keeps_a_protected_key_and_applies_the_rest",),
     ),

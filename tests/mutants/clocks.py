@@ -46,7 +46,12 @@ MUTANTS = (
     Mutant(
         "wall_clock_hold_ignored_by_writes",
         "while the clock is ahead, a write destroys the protected secret that has its path",
-        Edit("engines/kv/records.py", "remove_overdue", "ctx.explain_purge_hold()", "''"),
+        Edit(
+            "engines/kv/records.py",
+            "remove_overdue",
+            "if reason := ctx.explain_purge_hold(): ...\nawait remove(view, path, secret, ctx.now)",
+            "await remove(view, path, secret, ctx.now)",
+        ),
         (_TEST + "only_an_explicit_purge_frees_the_path_of_a_held_secret",),
     ),
     Mutant(

@@ -7,7 +7,12 @@ MUTANTS = (
     Mutant(
         "cloud_login_ignores_own_project",
         "another project's account logs in from an instance",
-        Edit("auth/gcp/engine.py", "_check_identity", "_check_own_project(role, project)", "None"),
+        Edit(
+            "auth/gcp/engine.py",
+            "_check_identity",
+            "if account or IMPORTED not in metadata: _check_own_project(role, project)",
+            "pass",
+        ),
         ("tests/unit/auth/test_auth_gcp_projects.py::test_foreign_account_on_an_instance_is_rejected",),
     ),
     Mutant(
@@ -19,7 +24,12 @@ MUTANTS = (
     Mutant(
         "cloud_login_needs_the_primary",
         "a secondary fails logins once its signing keys are an hour old",
-        Edit("auth/common/observations.py", "put", "lacks_primary(view)", "False"),
+        Edit(
+            "auth/common/observations.py",
+            "put",
+            "lacks_primary(view) and await view.feature_level() >= FeatureLevel.V0_4",
+            "False",
+        ),
         (
             "tests/unit/cluster/replication/test_replication_provider_logins.py::test_signing_keys_and_lookups_are_stored_locally",
         ),

@@ -25,13 +25,23 @@ MUTANTS = (
     Mutant(
         "majority_contact_needs_only_one_voter",
         "a minority keeps its keys",
-        Edit(_CONTACT, "MajorityContact._confirmed_s", "reached_by_majority", "max"),
+        Edit(
+            _CONTACT,
+            "MajorityContact._confirmed_s",
+            "reached_by_majority([sent_s.get(voter, -math.inf) for voter in report.voters])",
+            "max([sent_s.get(voter, -math.inf) for voter in report.voters])",
+        ),
         (_PARTITIONS + "contact_is_not_relayed",),
     ),
     Mutant(
         "majority_contact_counts_non_voters",
         "a voter and two non-voters keep their keys",
-        Edit(_CONTACT, "MajorityContact._report_to", "journal.configurations.voters", "members"),
+        Edit(
+            _CONTACT,
+            "MajorityContact._report_to",
+            "LogReport(journal.last.term, journal.last.index, journal.configurations.voters)",
+            "LogReport(journal.last.term, journal.last.index, members)",
+        ),
         (_PARTITIONS + "non_voters_get_contact_and_give_none",),
     ),
     Mutant(
@@ -67,13 +77,23 @@ MUTANTS = (
     Mutant(
         "majority_contact_permits_stale_reads",
         "a node that is cut off from the leader accepts a revoked token indefinitely",
-        Edit("cluster/seal/quorum_guard.py", "QuorumGuard.check", "contact.leader_age_s", "age_s"),
+        Edit(
+            "cluster/seal/quorum_guard.py",
+            "QuorumGuard.check",
+            "watch.armed and contact.leader_age_s > self._grace_s",
+            "watch.armed and age_s > self._grace_s",
+        ),
         (_PARTITIONS + "follower_cut_off_from_only_the_leader_keeps_its_keys_and_serves_nothing",),
     ),
     Mutant(
         "majority_contact_permits_reads_in_workers",
         "the workers of a node without a leader serve stale reads indefinitely",
-        Edit("core/core.py", "Core.check_serving", "self._guards.check_leader()", "pass"),
+        Edit(
+            "core/core.py",
+            "Core.check_serving",
+            "self._check_role()\nself._guards.check_leader()",
+            "self._check_role()",
+        ),
         (_STALE_READS,),
     ),
     Mutant(

@@ -135,7 +135,7 @@ MUTANTS = (
     Mutant(
         "half_a_copy_is_promoted",
         "a secondary whose primary was lost in the middle of a copy serves records of two moments",
-        Edit(source("transitions"), "Transitions._become_primary", "if held.behind: ...", "if False: ..."),
+        Edit(source("transitions"), "Transitions._become_primary", "if held.behind: await self._roll_back()", "pass"),
         (copies("copy_is_rolled_back_when_primary_is_lost"),),
     ),
     Mutant(

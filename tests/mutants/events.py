@@ -11,7 +11,7 @@ MUTANTS = (
     Mutant(
         "watches_ignore_keys",
         "a cache keeps serving a secret whose transit key is disabled",
-        Edit("core/reads/read_check.py", "_try_handler", "subrequests.was_called", "False"),
+        Edit("core/reads/read_check.py", "_try_handler", "if subrequests.was_called: raise", "pass"),
         ("tests/unit/core/watch/test_core_watch_inputs.py::test_a_watch_ends_when_its_secret_cannot_be_decrypted",),
     ),
     Mutant(

@@ -14,8 +14,8 @@ MUTANTS = (
         Edit(
             "server/replication/unsent/catalog.py",
             "Catalog._of_mount",
-            "hooks.merge_rules",
-            '() if self._mount_type(name) == "transit" else hooks.merge_rules',
+            "list(hooks.merge_rules)",
+            "[] if self._mount_type(name) == 'transit' else list(hooks.merge_rules)",
         ),
         (
             "tests/unit/core/merge/test_merge_after_failover.py::test_rotation_between_two_batches_is_not_overwritten",

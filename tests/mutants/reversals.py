@@ -21,7 +21,12 @@ MUTANTS = (
     Mutant(
         "reversals_alphabet_is_replaced",
         "values decode with another alphabet",
-        Edit("engines/transform/engine.py", "_delete", "await safeguards.find_users(view, ctx.path)", "[]"),
+        Edit(
+            "engines/transform/engine.py",
+            "_delete",
+            "await safeguards.find_users(view, ctx.path) if folder in ('template', 'alphabet') else []",
+            "[]",
+        ),
         _TRANSFORM,
     ),
     Mutant(
