@@ -36,6 +36,7 @@ class Settings(Generic[T]):
     risks: returns a record's insecure settings (`common/insecure.py`).
     cached: whether `load` caches the record. Its callers then share one object, which they must not modify.
     missing: returns what a record still lacks for logins, or "". A write then warns, and logins fail.
+    advice: returns the warnings of a read. Unlike a write's warning or a finding, they change no status or exit code.
     """
 
     def __init__(
@@ -53,6 +54,7 @@ class Settings(Generic[T]):
         stays: Callable[[T], Mapping[str, Any]] | None = None,
         risks: Callable[[T], Sequence[insecure.Risk]] = lambda _: (),
         missing: Callable[[T], str] = lambda _: "",
+        advice: Callable[[T], tuple[str, ...]] = lambda _: (),
         cached: bool = False,
         merges: bool = False,
         vault_default: Callable[[], T | None] | None = None,
@@ -62,6 +64,7 @@ class Settings(Generic[T]):
         self._merges = merges
         self._cached = cached
         self._missing = missing
+        self._advice = advice
         self._risks = risks
         self._kind = kind
         self._fields = fields
@@ -138,7 +141,8 @@ class Settings(Generic[T]):
             settings = self._vault_default()
         if settings is None:
             raise NotFound("the auth method is not configured")
-        return Response(data=with_nulls(self._show(settings), settings, like_vault=ctx.like_vault))
+        data = with_nulls(self._show(settings), settings, like_vault=ctx.like_vault)
+        return Response(data=data, warnings=self._advice(settings))
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
         before = await self.find(view)
