@@ -3,8 +3,10 @@
 config         the server and the shared secret
 users/<name>   a user's policies
 
-The password is sent to the server and never stored. The server must sign its responses with a Message-Authenticator
-(RFC 3579): otherwise a man-in-the-middle can turn a rejection into a login (CVE-2024-3596).
+Only with `reauthenticate_on_renewal` does a login store the password, in the entry of its token.
+
+The server must sign its responses with a Message-Authenticator (RFC 3579): otherwise a man-in-the-middle can turn a
+rejection into a login (CVE-2024-3596).
 """
 
 from __future__ import annotations
@@ -44,6 +46,7 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams,
 from holdfast.core.plugin.inventory import Inventory
 from holdfast.core.plugin.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
+from holdfast.storage.feature_level import FeatureLevel
 
 ATTEMPTS = 2
 """The least number of times that an unanswered request is sent, because UDP datagrams can be lost."""
@@ -58,6 +61,16 @@ _RESEND_S = 5
 """The longest delay that a lost datagram causes."""
 
 _ATTRIBUTE_BYTES_MAX = 253
+
+_PASSWORD = ":password"  # noqa: S105
+"""The key under which a login stores its password (in `Login.known`)."""
+_SERVER = ":server"
+"""The key of the only server to which that password may be sent."""
+
+_UNCHECKED_RENEWALS = (
+    "tokens still renew after the RADIUS server disables their account: set reauthenticate_on_renewal=true, which needs"
+    " feature level 6, or limit token_max_ttl if logins use one-time passwords or a second factor"
+)
 
 _REJECTED = "invalid username or password, or login is not allowed from this address"
 
@@ -84,6 +97,11 @@ class Server(Redacted, frozen=True, kw_only=True):
         bool, Boolean("Require a Message-Authenticator (RFC 3579) in responses.")
     ] = True
 
+    @property
+    def endpoint(self) -> str:
+        """Identifies the server that accepted a stored password."""
+        return f"{self.host.lower()}:{self.port}"
+
 
 class Config(msgspec.Struct, frozen=True, kw_only=True):
     """The mount's configuration. params: the token parameters of all users."""
@@ -95,6 +113,11 @@ class Config(msgspec.Struct, frozen=True, kw_only=True):
         Policies("Policies for users who have no entry in users/.", as_written=True),
         Stored(parameter="unregistered_user_policies"),
     ] = ()
+    reauthenticate_on_renewal: Annotated[
+        bool,
+        Boolean("Store each login's password, and renew its token only if the server still accepts it, as Vault does."),
+        Stored(level=FeatureLevel.V0_7, omit_empty=True),
+    ] = False
     written: Written = ()
     params: TokenParams = TokenParams()
 
@@ -140,10 +163,21 @@ class RadiusMethod:
         async for finding in _USERS.diagnose(view):
             yield finding
 
-    async def login_now(self, metadata: Mapping[str, str], view: StorageView) -> Login | None:
-        """Re-evaluate a login for token renewal. The server is not contacted, because the password is not stored."""
-        config, name = await _SETTINGS.find(view), metadata.get("username", "")
-        return None if config is None or not name else await _login_of(view, config, name)
+    async def login_of_holder(
+        self, ctx: HandlerContext, metadata: Mapping[str, str], view: StorageView
+    ) -> Login | None:
+        """Re-evaluate a login for token renewal. Only `reauthenticate_on_renewal` makes it contact the server."""
+        config = await _SETTINGS.find(view)
+        name = metadata.get("username", "")
+        if config is None or not name:
+            return None
+        if config.reauthenticate_on_renewal:
+            if metadata.get(_SERVER) != config.server.endpoint:
+                return None  # the token has no password for this server
+            # No fallback: an unsigned rejection and an unanswered second factor both look like an outage.
+            if not await ctx.compute(accepted, config.server, name, metadata[_PASSWORD]):
+                return None
+        return await _login_of(view, config, name)
 
 
 def _name(ctx: HandlerContext) -> str:
@@ -164,6 +198,9 @@ async def _login(ctx: HandlerContext, view: StorageView) -> Login:
         raise LoginRejected("the RADIUS server rejected the username or password")
     login = await _login_of(view, config, name)
     login = msgspec.structs.replace(login, alias_metadata={}) if ctx.vault_mode else login
+    if config.reauthenticate_on_renewal:
+        known = {_PASSWORD: ctx.data["password"], _SERVER: config.server.endpoint}
+        login = msgspec.structs.replace(login, known=known)
     return msgspec.structs.replace(login, alias=alias, other_aliases=() if alias == name else (name,))
 
 
@@ -256,5 +293,6 @@ _SETTINGS = Settings(
     lambda config: response(config.server) | response(config) | config.params.to_response(),
     help="Configure the RADIUS server and the shared secret.",
     merges=True,
+    advice=lambda config: () if config.reauthenticate_on_renewal else (_UNCHECKED_RENEWALS,),
     risks=lambda config: root_risks("unregistered_user_policies", config.unregistered),
 )

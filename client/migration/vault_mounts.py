@@ -58,8 +58,13 @@ _READABLE = {
         "bindpass cannot be read: write {}config again, with its token limits",
     ),
     **dict.fromkeys(
-        ("auth/aws", "auth/azure", "auth/gcp", "auth/github", "auth/kerberos", "auth/radius"),
+        ("auth/aws", "auth/azure", "auth/gcp", "auth/github", "auth/kerberos"),
         _Readable({}, "only the mount, its tuning and its aliases are copied: write its configuration and roles"),
+    ),
+    "auth/radius": _Readable(
+        {},
+        "only the mount, its tuning and its aliases are copied: write its users, and its configuration with"
+        " reauthenticate_on_renewal=true to check renewals as Vault does",
     ),
     "transit": _Readable({}),
     "pki": _Readable(

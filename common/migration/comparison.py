@@ -21,6 +21,7 @@ _IGNORED: Mapping[str, Sequence[str]] = {
     "auth/azure/config": ("root_password_expiration_date",),  # informational
     "auth/azure/role/*": ("vault_matching",),  # the import sets these, and Vault always behaves so
     "auth/gcp/role/*": ("vault_matching",),
+    "auth/radius/config": ("reauthenticate_on_renewal",),
     "aws/roles/*": ("vault_session_names",),
     "auth/kerberos/config": tuple(  # Vault has them only at config/ldap
         name for name in PARAMETERS["auth/kerberos/config"] if name.startswith(("token_", "alias_"))

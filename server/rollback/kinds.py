@@ -171,7 +171,7 @@ _OPTIONS: Mapping[str, Mapping[str, Any]] = {
     "auth/radius/config": {
         "credentials": _stored("secret"),
         "convert": _convert_radius,
-        "ignored": frozenset({"require_message_authenticator"}),
+        "ignored": frozenset({"reauthenticate_on_renewal", "require_message_authenticator"}),
     },
     "auth/userpass/users/": {"credentials": _password_hash},
     "aws/config/root": {"credentials": _stored("secret_key")},

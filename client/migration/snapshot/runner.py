@@ -35,8 +35,8 @@ _REJECTIONS = (
 )
 """The errors that concern only the step. Any other error interrupts the import."""
 
-_OPT_INS = frozenset({"vault_matching", "vault_session_names"})
-"""The parameters that make a role behave as in Vault. A cluster below feature level 6 gets the role without them."""
+_OPT_INS = frozenset({"reauthenticate_on_renewal", "vault_matching", "vault_session_names"})
+"""The parameters that make an object behave as in Vault. A cluster below feature level 6 gets it without them."""
 
 _Outcome = tuple[Step, Sequence[str], errors.HoldfastError | None]
 
@@ -139,7 +139,7 @@ class _Sender:
         try:
             return self._send(step)
         except errors.FailedPrecondition:
-            opt_ins = _OPT_INS.intersection(step.data) if step.kind.endswith(" role") else ()
+            opt_ins = _OPT_INS.intersection(step.data) if step.kind.endswith((" role", "auth configuration")) else ()
             if not opt_ins:
                 raise
         data = {name: value for name, value in step.data.items() if name not in opt_ins}

@@ -20,6 +20,16 @@ CORRECTIONS = (
         check="your RADIUS server",
     ),
     Correction(
+        area="RADIUS renewals",
+        change="**Tokens renew after the server disables their account**, unless the mount has the new option"
+        " [`reauthenticate_on_renewal`](../auth-methods/ldap.md#radius-renewals). Reading a configuration without it"
+        " returns a warning. At feature level 6, a snapshot import sets it",
+        action="At feature level 6, set `reauthenticate_on_renewal=true`, unless logins use one-time passwords or a"
+        " second factor",
+        reason="security",
+        check=mounts("auth/radius"),
+    ),
+    Correction(
         area="GitHub renewals",
         change="A [GitHub login](../auth-methods/ldap.md#github) stores its access token, as in Vault, and each renewal"
         " checks it and its owner's memberships. **Former members of the organization or a team could renew their"

@@ -24,6 +24,7 @@ GATED: dict[str, str] = {
     "core.identity.records:Alias.site": "`site_of` returns no site below level 6",
     "auth.azure.engine:Role.vault_matching": "the parameter needs level 6",
     "auth.gcp.engine:Role.vault_matching": "the parameter needs level 6",
+    "auth.radius:Config.reauthenticate_on_renewal": "the parameter needs level 6",
     "engines.aws.records:Role.vault_session_names": "the parameter needs level 6",
     "core.leases.obligations:KeptObligation": "it contains an `Obligation`",
     "core.plugin.obligations:Obligation": "`ObligationStore.save` writes the release's records below level 6",

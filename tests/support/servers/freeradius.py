@@ -12,6 +12,12 @@ from holdfast.client.local import free_ports
 SECRET = "shared with the server"
 PASSWORD = "correct horse"
 
+_USERS = f"""
+ada Cleartext-Password := "{PASSWORD}"
+ada@example.com Cleartext-Password := "{PASSWORD}"
+\tUser-Name := "Ada"
+"""
+
 # Version 3.2.1 adds Message-Authenticator to responses only if configured to.
 _CONFIGURATION = """
 prefix = /usr
@@ -67,13 +73,12 @@ server default {{
 
 
 @contextmanager
-def freeradius(folder: Path) -> Iterator[int]:
-    """Run a server until the block ends, and yield its port."""
+def freeradius(folder: Path, *, port: int = 0, users: str = _USERS) -> Iterator[int]:
+    """Run a server until the block ends, and yield its port. users: the content of its users file."""
     program = require("freeradius")
-    (port,) = free_ports(1)
+    port = port or free_ports(1)[0]
     (folder / "radiusd.conf").write_text(_CONFIGURATION.format(secret=SECRET, port=port))
-    password = f'Cleartext-Password := "{PASSWORD}"'
-    (folder / "users").write_text(f'ada {password}\nada@example.com {password}\n\tUser-Name := "Ada"\n')
+    (folder / "users").write_text(users)
     command = [program, "-f", "-l", "stdout", "-d", folder]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
         try:

@@ -1,6 +1,8 @@
-"""An import into a cluster at an earlier feature level omits the parameters that make a role behave as in Vault."""
+"""An import into a cluster at an earlier feature level omits the parameters that make an object behave as in Vault."""
 
 from concurrent.futures import ThreadPoolExecutor
+
+import pytest
 
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import _Sender
@@ -8,20 +10,27 @@ from holdfast.client.migration.snapshot.scope import Step
 from holdfast.storage.feature_level import FeatureLevel
 
 
-def test_role_is_imported_without_its_opt_in_and_with_a_note() -> None:
+@pytest.mark.parametrize(
+    ("kind", "path", "opt_in"),
+    [
+        ("auth role", "auth/azure/role/web", "vault_matching"),
+        ("auth configuration", "auth/radius/config", "reauthenticate_on_renewal"),
+    ],
+)
+def test_object_is_imported_without_its_opt_in_and_with_a_note(kind: str, path: str, opt_in: str) -> None:
     stored = []
 
     def send(step: Step) -> list[str]:
-        if "vault_matching" in step.data:
-            FeatureLevel.V0_6.require(FeatureLevel.V0_7, "vault_matching")
+        if opt_in in step.data:
+            FeatureLevel.V0_6.require(FeatureLevel.V0_7, opt_in)
         stored.append(step.data)
         return []
 
     is_dry_run = False
     report = Report(is_dry_run, "digest", 1)
-    step = Step("auth role", ["web"], "auth/azure/role/web", {"bound_group_ids": "g", "vault_matching": True})
+    step = Step(kind, [path], path, {"token_ttl": 60, opt_in: True})
     with ThreadPoolExecutor(1) as pool:
         _Sender(send, report, pool, 0, lambda _: None).send_all([step])
-    assert stored == [{"bound_group_ids": "g"}]
+    assert stored == [{"token_ttl": 60}]
     (note,) = report.select(Severity.NOTE)
-    assert "vault_matching=true" in note.reason
+    assert f"{opt_in}=true" in note.reason

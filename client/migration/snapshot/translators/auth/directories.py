@@ -92,6 +92,7 @@ def _ldap_config(fields: Fields) -> None:
 
 def _radius_config(fields: Fields) -> None:
     copy_token_parameters(fields).copy("dial_timeout", "read_timeout")  # stored in seconds
+    fields.parameters["reauthenticate_on_renewal"] = True
 
 
 def _github_config(fields: Fields) -> None:

@@ -37,7 +37,7 @@ class Logins:
     def renewal_facts(self, lease_auth: Mapping[str, Any], policies: Collection[str]) -> dict[str, str]:
         """Return what the cluster needs to renew a token. Raises Unsupported if the token must be withheld.
 
-        lease_auth: the `auth` of the token's lease. A password in its internal data is copied only for a plug-in.
+        lease_auth: the `auth` of the token's lease. A credential in it is copied only if renewals need it.
         """
         scope, method = self._scope, self.mount.type
         if scope.for_mount(None).has_failed("mount", self.mount.api_path) or scope.has_failed(METHOD, ""):
@@ -48,7 +48,10 @@ class Logins:
         login = {**(lease_auth.get("metadata") or {}), **internal}
         facts = _aws_facts(login) if method == "aws" else {}
         if method == "github" and internal.get("token"):  # `auth/github.py` reads these keys
-            facts = {":access_token": internal["token"], ":base_url": self._github_url}
+            facts = {":access_token": internal["token"], ":base_url": self._config.get("base_url") or ""}
+        if method == "radius" and internal.get("password"):  # `auth/radius.py` reads these keys
+            endpoint = f"{self._config.get('host')}:{self._config.get('port')}"
+            facts = {":password": internal["password"], ":server": endpoint.lower()}
         if key := _ROLE_KEYS.get(method):
             name = facts[key] = str(internal.get("role_name") or login.get(key, "")).lower()
             if scope.has_failed(ROLE, name) or scope.has_failed(USER, name):
@@ -59,10 +62,9 @@ class Logins:
         return facts
 
     @cached_property
-    def _github_url(self) -> str:
-        """The configured URL of GitHub's API, or "" for the default."""
-        config = self._scope.records.peek.optional_json("config") or {}
-        return str(config.get("base_url") or "")
+    def _config(self) -> Mapping[str, Any]:
+        """The auth method's configuration, as Vault stores it."""
+        return self._scope.records.peek.optional_json("config") or {}
 
     @cached_property
     def _groups(self) -> dict[str, set[str]]:

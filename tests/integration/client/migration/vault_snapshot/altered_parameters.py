@@ -50,7 +50,7 @@ NOT_COMPARED = {
     "aws/roles/*": "vault_session_names",
     "auth/kerberos/config": "alias_metadata token_bound_cidrs token_explicit_max_ttl token_max_ttl"
     " token_no_default_policy token_num_uses token_period token_policies token_ttl token_type",
-    "auth/radius/config": "require_message_authenticator",
+    "auth/radius/config": "reauthenticate_on_renewal require_message_authenticator",
     "database/config/*": "plugin_version",
     "identity/oidc/provider/*": "keep_session",
     "pki/key/*": "enabled",

@@ -18,6 +18,7 @@ from support.client_certificates import Authority, CertificateWithKey
 from support.instance_documents import ACCOUNT, DocumentSigner
 from support.issuer import issuer
 from support.samples.engines import KEYTAB
+from support.servers import freeradius
 from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.stub_http_server import ReceivedRequest, stub_http_server
 from support.vault_snapshots import Api, RaftVault
@@ -25,7 +26,7 @@ from support.vault_snapshots import Api, RaftVault
 UNREACHABLE = "http://127.0.0.1:1"
 PASSWORD = "first-pässword"
 TOKEN = {"token_policies": ["app"], "token_ttl": 1200, "token_max_ttl": 7200, "token_bound_cidrs": ["127.0.0.0/8"]}
-LOGINS = ("approle", "userpass", "jwt", "kubernetes", "ldap", "nested ldap", "github", "aws iam", "aws ec2")
+LOGINS = ("approle", "userpass", "jwt", "kubernetes", "ldap", "nested ldap", "radius", "github", "aws iam", "aws ec2")
 COMPARED = (
     "approle/role/web",
     "approle/role/web/role-id",
@@ -207,9 +208,12 @@ def _fill_directories(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) 
     _write(vault, "nested/groups/sales/contractors", policies="other")
     _write(vault, "nested/users/bob", groups="Sales/contractors")
     held["logins"]["nested ldap"] = "nested/login/bob", {"password": PASSWORDS["bob"]}
-    server = {"host": "127.0.0.1", "port": 1, "secret": "shared", "nas_identifier": "vault"}
+    radius_directory = Path(stack.enter_context(TemporaryDirectory()))
+    radius_port = stack.enter_context(freeradius.freeradius(radius_directory))
+    server = {"host": "127.0.0.1", "port": radius_port, "secret": freeradius.SECRET, "nas_identifier": "vault"}
     _write(vault, "radius/config", **server, unregistered_user_policies="guest", **TOKEN)
     _write(vault, "radius/users/ada", policies="own")
+    held["logins"]["radius"] = "radius/login/ada", {"password": freeradius.PASSWORD}
 
 
 def _fill_cert(vault: RaftVault, stack: ExitStack, held: dict[str, Any]) -> None:
@@ -356,6 +360,9 @@ class TestAuthMethods:
     def test_cloud_roles_match_as_in_vault(self, cluster: Api) -> None:
         for path in ("azure/role/web", "gcp/role/iam"):
             assert cluster.read(f"auth/old-{path}")["vault_matching"]
+
+    def test_radius_renewals_are_checked_as_in_vault(self, cluster: Api) -> None:
+        assert cluster.read("auth/old-radius/config")["reauthenticate_on_renewal"]
 
     def test_a_locked_user_stays_locked(self, cluster: Api) -> None:
         assert "locked" in _log_in(cluster, "userpass/login/locked", {"password": PASSWORD}).json()["errors"][0]
