@@ -12,6 +12,7 @@ from holdfast.core.binary.translation import SECOND, json_object, seconds
 from holdfast.core.identity import identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import groups_of
+from holdfast.core.identity.provisional import find_entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountConfig, mount_table
 from holdfast.core.plugin.times import system_default_ttl_s
@@ -58,8 +59,7 @@ class SystemView:
     async def entity(self, entity_id: pb.BackendText) -> pb.BackendEntityInfo:
         """Return an entity of the mount's namespace, with its aliases."""
         txn, info = await self.storage.transaction(), pb.BackendEntityInfo()
-        directory = Directory(txn.view(identity_prefix(self._scope)))
-        if not entity_id.text or (entity := await directory.moved(entity_id.text)) is None:
+        if not entity_id.text or (entity := await find_entity(txn, self._scope, entity_id.text)) is None:
             return info
         mounts = (await mount_table(txn, self._scope)).mounts.values()
         types = {mount.accessor: mount.type_name for mount in mounts}

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from holdfast.core.identity import cached_policies_of, identity_prefix, with_identity
-from holdfast.core.identity.directory import Directory
+from holdfast.core.identity import cached_policies_of, with_identity
+from holdfast.core.identity.provisional import find_entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces import canonical
@@ -69,7 +69,7 @@ async def _load_token(scope: Scope, accessor: str, txn: Transaction) -> Authenti
 
 async def _has_entity(txn: Transaction, scope: Scope, entity_id: str) -> bool:
     async def load(part: Transaction) -> bool:
-        return await Directory(part.view(identity_prefix(scope))).moved(entity_id) is not None
+        return await find_entity(part, scope, entity_id) is not None
 
     return await txn.cached(("has entity", scope.uuid, entity_id), load)
 

@@ -12,7 +12,7 @@ import msgspec
 
 from holdfast.core.identity.context import IDENTITY_NAME, identity_prefix
 from holdfast.core.identity.directory import Directory
-from holdfast.core.identity.records import MERGED_MAX
+from holdfast.core.identity.records import MERGED_MAX, Entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
@@ -21,6 +21,12 @@ from holdfast.storage.transaction import Transaction
 def provisional_prefix(scope: Scope) -> str:
     """Return the storage prefix of the entities that a secondary creates locally while its primary is unreachable."""
     return scope.local(IDENTITY_NAME)
+
+
+async def find_entity(txn: Transaction, scope: Scope, entity_id: str) -> Entity | None:
+    """Return a token's entity, which may be provisional or merged, or None if it was deleted."""
+    shared = await Directory(txn.view(identity_prefix(scope))).moved(entity_id)
+    return shared or await Directory(txn.view(provisional_prefix(scope))).entity(entity_id)
 
 
 async def is_unknown(

@@ -30,7 +30,8 @@ async def site_of(txn: Transaction, scope: Scope, mount: Mount) -> str:
 
 async def stored_site(txn: Transaction, scope: Scope) -> str:
     """Return this site's ID, or "" if no login in the namespace has used it."""
-    return (await txn.get(scope.local(_NAME)) or b"").decode(errors="replace")
+    # Concurrent logins store the same value. On a secondary, a conflict would fail one after the primary's commit.
+    return (await txn.unchecked(txn.get(scope.local(_NAME))) or b"").decode(errors="replace")
 
 
 async def store_site_if_used(txn: Transaction, scope: Scope, directory: Directory, entity_id: str) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import holdfast
-from holdfast.core.identity import identity_prefix, policies_of
+from holdfast.core.identity import cached_policies_of
 from holdfast.core.mounts import plugin_help
 from holdfast.core.mounts.built_in import built_in_mounts
 from holdfast.core.mounts.engine import describe_mount, omit_unset
@@ -258,7 +258,7 @@ class Introspection:
             return None
         subject = None
         if caller.entity_id:
-            subject = (await policies_of(view.view(identity_prefix(caller.scope)), caller.entity_id)).subject
+            subject = (await cached_policies_of(view, caller.scope, caller.entity_id)).subject
         return await self._policies.acl(view, caller.scope, caller.policies, subject)
 
 

@@ -199,12 +199,30 @@ async def _copy_network_rules(txn: Transaction, scope: Scope, move: _Move) -> No
     rules = dict(stored.rules)
     enforced = {name: rule for name, rule in rules.items() if rule.allowed is not None}
     move.copy("network rule", enforced, rules, _allows_no_more, network.RULES_MAX)
+    if rules != stored.rules:
+        _copy_exceptions(enforced, rules, move)
     for name, rule in stored.rules.items():  # a staged rule denies nothing, so it never prevents a move
         inner = move.inner(rule.path, move.source)
         if rule.allowed is None and inner is not None and move.may_write and len(rules) < network.RULES_MAX:
             move.add("network rule", name, replace(rule, path=move.target + inner), rules)
     if rules != stored.rules:
         txn.put(guard.rules_path(scope), replace(stored, rules=rules).encode())
+
+
+def _copy_exceptions(enforced: Mapping[str, NetworkRule], rules: dict[str, NetworkRule], move: _Move) -> None:
+    """Where a rule was an exception to one that was copied, keep allowing what the new path allowed before."""
+    before = Rules(enforced.items())
+    for name, rule in sorted(enforced.items(), key=lambda item: item[1].path.rstrip("/*")):
+        if not (inner := move.inner(rule.path, move.source)):
+            continue
+        path = move.target + inner
+        previous = before.deciding(path)
+        if previous is None or not _allows_no_more(previous[1], rule):  # the rule itself was copied
+            continue
+        current = Rules(item for item in rules.items() if item[1].allowed is not None).deciding(path)
+        if current != previous:
+            move.check_room("network rule", rules, network.RULES_MAX)
+            move.add("network rule", name, replace(rule, path=path, allowed=previous[1].allowed), rules)
 
 
 async def _copy_quotas(txn: Transaction, scope: Scope, move: _Move) -> None:
@@ -250,14 +268,19 @@ class _Move:
                 raise FailedPrecondition(
                     f"the move would lift a {kind} of a parent namespace: ask its administrator to move the mount"
                 )
-            if len(rules) >= limit:
-                raise FailedPrecondition(f"the move needs another {kind}, and the limit is {limit}: delete one first")
+            self.check_room(kind, rules, limit)
             is_stricter = new is None or (implies(rule, new[1]) and rule.role.lower() == role.lower())
             if not (is_stricter and self.add(kind, name, replace(rule, path=self.target + inner), rules)):
                 raise FailedPrecondition(
                     f"the move would lift the {kind} {name}, because another one applies to the new path: first"
                     " enforce one there that is at least as strict, or choose another path"
                 )
+
+    @staticmethod
+    def check_room(kind: str, rules: Mapping[str, object], limit: int) -> None:
+        """Raise FailedPrecondition if no rule can be added."""
+        if len(rules) >= limit:
+            raise FailedPrecondition(f"the move needs another {kind}, and the limit is {limit}: delete one first")
 
     def add(self, kind: str, name: str, copy: R, rules: dict[str, R]) -> bool:
         """Add the copy of a rule. Return False if a different rule has its path and role."""

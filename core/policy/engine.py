@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from holdfast.common import insecure
 from holdfast.common.hcl import TEXT_BYTES_MAX, plain
 from holdfast.core import tokens
-from holdfast.core.identity import identity_prefix, policies_of
+from holdfast.core.identity import cached_policies_of
 from holdfast.core.identity.context import alias_mounts
 from holdfast.core.mounts.kv_paths import find_kv_path, resolve_api_path
 from holdfast.core.mounts.paths import split
@@ -545,7 +545,7 @@ async def _holder(ctx: HandlerContext, view: StorageView, result: AuthenticatedT
 
 async def _load_holder(view: StorageView, scope: Scope, policies: tuple[str, ...], entity_id: str) -> _PolicyHolder:
     """Return a holder's policies. Raises PermissionDenied if the entity is disabled or deleted."""
-    identity = await policies_of(_tree(view).view(identity_prefix(scope)), entity_id) if entity_id else None
+    identity = await cached_policies_of(_tree(view), scope, entity_id) if entity_id else None
     return _PolicyHolder(scope, policies, identity)
 
 

@@ -41,6 +41,20 @@ CORRECTIONS = (
         check=find_groups_without_alias,
     ),
     Correction(
+        area="first logins without the primary",
+        change="Their tokens can look up mounts and capabilities, which `vault kv` and the web UI need",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="exceptions to a moved mount's network rule",
+        change="A wider rule inside the mount is copied too, limited to the addresses that the new path allows",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
         area="changed rate limits",
         change="A new `rate`, `interval` or `block_interval` restarts the count and releases blocked clients",
         action="",

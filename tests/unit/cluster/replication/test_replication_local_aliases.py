@@ -6,21 +6,24 @@ from typing import Any
 import pytest
 from support.clusters import clusters, primary_and_secondary
 from support.clusters.served import ServedCluster
+from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.virtual_time import virtual
 
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.proto.errors import AlreadyExists, PermissionDenied
+from holdfast.storage.feature_level import FeatureLevel
 
 
-async def enable(cluster: ServedCluster, *, local: bool = True) -> str:
+async def enable(cluster: CoreNode, *, local: bool = True) -> str:
     await cluster.ask("update", "sys/auth/site", {"type": "approle", "local": local})
     return (await cluster.ask("read", "sys/auth"))["site/"]["accessor"]
 
 
-async def log_in(cluster: ServedCluster) -> Any:
-    await cluster.ask("update", "auth/site/role/app", {"role_id": "app"})
-    secret_id = (await cluster.ask("update", "auth/site/role/app/secret-id"))["secret_id"]
-    return await cluster.auth("auth/site/login", {"role_id": "app", "secret_id": secret_id}, token="")
+async def log_in(cluster: CoreNode, name: str = "app") -> Any:
+    await cluster.ask("update", f"auth/site/role/{name}", {"role_id": name})
+    secret_id = (await cluster.ask("update", f"auth/site/role/{name}/secret-id"))["secret_id"]
+    return await cluster.auth("auth/site/login", {"role_id": name, "secret_id": secret_id}, token="")
 
 
 @pytest.mark.parametrize("local", [False, True])
@@ -93,3 +96,20 @@ async def test_promoted_dr_secondary_keeps_the_entities_of_a_local_mount() -> No
         promoted = ServedCluster(b)
         promoted.token = primary.token
         assert (await log_in(promoted))["entity_id"] == before["entity_id"]
+
+
+@virtual
+async def test_first_logins_of_a_secondary_can_be_concurrent() -> None:
+    async with primary_and_secondary() as (_, secondary):
+        await enable(secondary)
+        logins = await asyncio.gather(*(log_in(secondary, name) for name in "abc"))
+        for name, auth in zip("abc", logins, strict=True):
+            assert (await log_in(secondary, name))["entity_id"] == auth["entity_id"]
+
+
+async def test_alias_has_no_site_while_a_member_may_run_an_earlier_release() -> None:
+    node = await CoreNode().bootstrap()
+    await set_level(node, FeatureLevel.V0_6)
+    await enable(node)
+    entity = await node.ask("read", f"identity/entity/id/{(await log_in(node))['entity_id']}")
+    assert not entity["aliases"][0]["local"]

@@ -92,3 +92,22 @@ async def test_a_certificate_issued_without_the_primary_can_be_revoked_later(lea
         crl = (await primary.core.handle(primary.request("read", "pki/crl"))).raw
         assert crl is not None
         assert len(x509.load_der_x509_crl(crl.body)) == 1
+
+
+@pytest.mark.parametrize(
+    ("operation", "path", "data"),
+    [
+        ("read", "sys/internal/ui/mounts/secret/x", {}),
+        ("read", "sys/internal/ui/resultant-acl", {}),
+        ("update", "sys/capabilities-self", {"paths": ["secret/data/x"]}),
+    ],
+)
+@virtual
+async def test_token_of_a_first_login_can_inspect_its_access(operation: str, path: str, data: dict[str, Any]) -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await secondary.ask("update", "sys/auth/site", {"type": "approle"})
+        await secondary.ask("update", "sys/policies/acl/app", {"policy": 'path "secret/*" { capabilities = ["read"] }'})
+        login = await approle(secondary, "app", token_policies="app")
+        await lose(primary, secondary)
+        token = (await secondary.auth("auth/site/login", login, token=""))["client_token"]
+        assert await secondary.ask(operation, path, data, token=token)

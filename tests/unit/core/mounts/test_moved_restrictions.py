@@ -223,3 +223,9 @@ async def test_versioning_cannot_extend_a_restriction_to_other_secrets(path: str
     node = await node_with_secrets({f"old/{path}": OFFICE_ONLY})
     with pytest.raises(FailedPrecondition, match="r0 would cover other secrets"):
         await node.ask("update", "team/sys/mounts/old/tune", {"options": {"version": "2"}})
+
+
+async def test_exception_follows_the_mount_as_far_as_the_new_path_allows() -> None:
+    node = await node_with_rules({"new": COMPANY, "prod/kv": OFFICE_ONLY, "prod/kv/data/app": "0.0.0.0/0"})
+    await move(node)
+    assert await admitted(node, "new/kv") == [OFFICE, BRANCH]
