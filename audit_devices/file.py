@@ -238,6 +238,8 @@ class _FileSink:
     def open(self) -> None:
         """Open the file and resume its hash chain. Raises OSError or FailedPrecondition."""
         self._open_file()
+        if self._settings.rotate_bytes or self._settings.rotate_s:
+            self._numbers.load()
         self._thread.start()
 
     def abandon(self, opening: asyncio.Future[None]) -> None:
@@ -325,6 +327,8 @@ class _FileSink:
         """Undo a failed write by truncating the file. If that fails, the next entry reopens the file."""
         try:
             os.ftruncate(self._descriptor, self._size)
+            if self._size and all(os.pread(self._descriptor, 1, offset) == b"\0" for offset in (0, self._size - 1)):
+                os.ftruncate(self._descriptor, 0)  # another program had just emptied it, so it was extended with zeros
         except OSError:
             os.close(self._descriptor)
             self._descriptor = -1
@@ -362,7 +366,7 @@ class _FileSink:
         A file that cannot be renamed keeps growing. Failing its entries would stop every node that has the same setup.
         """
         try:
-            self._numbers.rename_current()
+            self._numbers.rename_current(self._descriptor)
         except OSError as error:
             self._retry_rotation_s = elapsed_s() + _ROTATION_RETRY_S
             _log_rotation_failure(self._settings.path, error)
@@ -412,7 +416,6 @@ class _FileSink:
                 os.ftruncate(descriptor, size)  # a partial line, of an entry that was never acknowledged
             if go_on and not self._chain.worker:  # each worker process starts a named chain
                 self._resume_after(descriptor, size)
-            self._numbers.attach(descriptor)
             began = first_entry_time(descriptor) or status.st_mtime
         except BaseException:
             os.close(descriptor)

@@ -37,6 +37,15 @@ def first_entry_time(descriptor: int) -> float | None:
         return None
 
 
+def count_earlier_lines(descriptor: int) -> int:
+    """Return how many lines of its first hash chain precede a file, or 0 if that is unknown. Raises OSError."""
+    line = os.pread(descriptor, LINE_BYTES_MAX, 0).partition(b"\n")[0]
+    try:
+        return int(json.loads(line)["chain"]["seq"]) - 1
+    except (ValueError, KeyError, TypeError, RecursionError):
+        return 0
+
+
 def _ends_with_own_entry(descriptor: int) -> bool:
     start = max(0, os.fstat(descriptor).st_size - LINE_BYTES_MAX)
     complete_lines = os.pread(descriptor, LINE_BYTES_MAX, start).rpartition(b"\n")[0]

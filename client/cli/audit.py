@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from holdfast.client.cli.app import SETTINGS, App, Command, Group, ignored_yes_option, pass_app
-from holdfast.client.cli.audit_chain import Chains
+from holdfast.client.cli.audit_chain import Chains, verify_files
 from holdfast.client.cli.audit_search import search
 from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import named_values
@@ -147,7 +147,7 @@ def hash_(app: App, path: str, value: str) -> None:
 def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int:  # noqa: FBT001
     """Check that no audit log line was removed or changed.
 
-    Pass rotated files together, oldest first. Each line contains the hash of the previous line, and the cluster
+    Pass rotated files together, in any order. Each line contains the hash of the previous line, and the cluster
     verifies the MAC of the last line, which authenticates the whole chain. Lines truncated from the end and files
     omitted before the first one cannot be detected. Lines from the syslog, socket and http devices carry a chain ID; a
     new chain starts each time a node opens the device. If the node has worker processes, pass their files too: a
@@ -160,10 +160,7 @@ def verify(app: App, files: tuple[Path, ...], offline: bool, mixed: bool) -> int
       holdfast audit verify -mixed /var/log/auth.log
       holdfast audit verify -offline audit.log
     """
-    chain = Chains(mixed=mixed)
-    for file in files:
-        chain.read(file)
-    chain.finish()
+    chain = verify_files(files, mixed=mixed)
     if not offline and chain.signed_checkpoints:
         _verify_macs(app, chain)
     value = {

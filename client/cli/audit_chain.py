@@ -7,9 +7,10 @@ Each worker process writes a named chain, whose start and end are events in the 
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -240,6 +241,40 @@ class _NamedChain:
             problems.append(_describe_gap(line.where, line.seq, self.seen.last))
             signed_checkpoints.append(self._last.claim)
         self.seen.last, self._last = line.seq - 1, None
+
+
+def verify_files(files: Sequence[Path], *, mixed: bool = False) -> Chains:
+    """Verify files in the given order or, if that has fewer problems, in the order of their first entries.
+
+    A shell sorts the current file before the rotated ones. No order can hide a change, because the hashes must match.
+    """
+    chains = _verify_in_order(files, mixed=mixed)
+    if not chains.problems:
+        return chains
+    if not all(file.is_file() for file in files):  # a pipe can be read only once
+        return chains
+    ordered = sorted(files, key=_find_position)
+    if ordered == list(files):
+        return chains
+    return min(chains, _verify_in_order(ordered, mixed=mixed), key=lambda result: len(result.problems))
+
+
+def _verify_in_order(files: Sequence[Path], *, mixed: bool) -> Chains:
+    chains = Chains(mixed=mixed)
+    for file in files:
+        chains.read(file)
+    chains.finish()
+    return chains
+
+
+def _find_position(file: Path) -> tuple[str, int]:
+    """Return the sort key of a file's first entry. It begins with the time for a named chain, since those restart."""
+    for text in _lines(file):
+        with contextlib.suppress(ValueError, KeyError, TypeError):
+            entry = json.loads(text[text.index(b'{"') :])
+            time = str(entry["time"]) if "id" in entry["chain"] else ""
+            return time, int(entry["chain"]["seq"])
+    return "", 0
 
 
 def _split_chain_id(name: str) -> tuple[str, str]:

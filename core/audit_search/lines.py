@@ -304,6 +304,15 @@ class Matcher:
             self.needles.append(".".join(str(network.network_address).split(".")[: network.prefixlen // 8]).encode())
 
 
+def is_vault_entry(text: bytes) -> bool:
+    """Return whether a line is an entry that Vault wrote before a node continued its file."""
+    try:
+        entry = msgspec.json.decode(text[text.index(b"{") :])  # Vault's `prefix` option puts text before the entry
+    except MALFORMED:
+        return False
+    return "request" in entry and entry.keys().isdisjoint(("chain", "node_id"))
+
+
 def parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     """Parse a logged client address, or return None if there is none. Releases before 0.3 logged "host:port"."""
     for host in (text, text.rpartition(":")[0].strip("[]")):

@@ -25,7 +25,15 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.audit_search.lines import GROUP_FIELDS, MALFORMED, Line, Matcher, finds_unanswered, parse_line
+from holdfast.core.audit_search.lines import (
+    GROUP_FIELDS,
+    MALFORMED,
+    Line,
+    Matcher,
+    finds_unanswered,
+    is_vault_entry,
+    parse_line,
+)
 from holdfast.core.audit_search.log_files import WriterLog, last_write_time, list_writers
 from holdfast.core.audit_search.messages import (
     GROUPS_MAX,
@@ -198,7 +206,8 @@ class _Scan:
             if in_page and query.start <= line.time < query.end and self._matcher.matches(line):
                 self._collector.add(line, text)
         except MALFORMED:
-            self._damaged += 1
+            if not is_vault_entry(text):
+                self._damaged += 1
 
 
 def scan(job: ScanJob) -> Result:

@@ -9,7 +9,7 @@ CORRECTIONS = (
         area="audit file rotation",
         change="A file that cannot be renamed keeps growing instead of failing requests. `rotate_duration` counts from"
         " the file's first entry, also after a restart. Numbering continues after rotated files were moved away"
-        " or compressed",
+        " or compressed, and may skip numbers once. A file system without extended attributes gets a hidden file",
         action="Watch the node's log for `audit_file_not_rotated`",
         reason="safety",
         check="your audit directories",
@@ -20,6 +20,13 @@ CORRECTIONS = (
         action="Check that each `mode` in `holdfast audit list` grants only the access that you intend",
         reason="Vault",
         check="your audit directories",
+    ),
+    Correction(
+        area="false reports of damaged audit logs",
+        change="`audit verify` accepts intact files in any order. A search does not count Vault's entries as damaged",
+        action="Verify again any files that were rejected because of their order",
+        reason="safety",
+        check="your clients and scripts",
     ),
     Correction(
         area="rotated audit files of workers",

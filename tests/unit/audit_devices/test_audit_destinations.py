@@ -159,7 +159,7 @@ async def test_rotation_deletes_only_audit_logs(tmp_path: Path) -> None:
         await sink.write(ENTRY)
     await sink.close()
     assert (tmp_path / "backup.20260101").read_text() == "a dated backup"
-    assert len(list(tmp_path.iterdir())) == 4
+    assert len(list(tmp_path.glob("[!.]*"))) == 4
 
 
 async def test_pipe_recovers_from_a_stalled_reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -249,7 +249,7 @@ async def test_log_in_a_shared_directory_is_rotated_and_cannot_alias_the_nodes_f
     for worker in (0, 1):
         for _ in range(20):
             await append(device, worker, file_path=tmp_path / "a.log", rotate_bytes=1024, rotate_max_files=1)
-    assert len(list(tmp_path.iterdir())) == 4
+    assert len(list(tmp_path.glob("[!.]*"))) == 4
     (tmp_path / "state").mkdir()
     (tmp_path / "state/1.log").touch()
     (tmp_path / "hard.log").hardlink_to(tmp_path / "state/1.log")

@@ -85,7 +85,7 @@ async def test_files_are_rotated_by_size_and_the_oldest_removed(tmp_path: Path) 
     sink = await opened(path, rotate_bytes="1KiB", rotate_max_files="2")
     await sink.write(entry(60))
     await sink.close()
-    files = sorted(tmp_path.iterdir())
+    files = sorted(tmp_path.glob("audit*"))
     assert files[0] == path
     assert len(files) == 3
     kept = [*files[1:], path]
@@ -177,13 +177,13 @@ async def test_writeback_starts_early(tmp_path: Path, monkeypatch: pytest.Monkey
     for number in range(800):
         await sink.write(entry(number))
     await sink.close()
-    first = sorted(tmp_path.iterdir())[1]
+    first = sorted(tmp_path.glob("audit*"))[1]
     assert begun[0][0] == 0
     assert all(1000 <= length < 2000 for _, length in begun)
     in_first = begun[: next(at for at, (start, _) in enumerate(begun) if at and not start)]
     assert all(start + length == following for (start, length), (following, _) in itertools.pairwise(in_first))
     assert first.stat().st_size - sum(in_first[-1]) < 1000
-    assert len(list(tmp_path.iterdir())) > 1
+    assert len(list(tmp_path.glob("audit*"))) > 1
 
 
 async def test_two_devices_never_share_a_file(tmp_path: Path) -> None:

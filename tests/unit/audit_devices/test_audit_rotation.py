@@ -2,6 +2,7 @@
 
 import errno
 import gzip
+import itertools
 import os
 import stat
 import time
@@ -13,6 +14,7 @@ import pytest
 
 from holdfast.audit_devices import file as file_module
 from holdfast.audit_devices.file import FileDevice
+from holdfast.client.cli import audit_chain
 from holdfast.client.cli.audit_chain import Chains
 from holdfast.core.audit import AuditEntry
 from holdfast.core.audit.worker_chains import ENDED, STARTED
@@ -33,6 +35,9 @@ def event(name: str = "audit_device_test", **data: Any) -> bytes:
     return AuditEntry(type="event", time=shift(START, 1), operation=name, data=data).encode()
 
 
+LARGE = event(text="x" * 1024)
+
+
 def worker_chain(run: int, worker: int = 1) -> Chain:
     chain = Chain(MAC, f"node-1/device/{shift(START, run)}/worker-{worker}", worker=worker)
     chain.name_lines()
@@ -49,15 +54,11 @@ async def run_device(log: Path, *entries: bytes, chain: Chain | None = None, **o
 
 
 def worker_files(log: Path) -> list[Path]:
-    return sorted(log.parent.glob("*.worker-*"))
+    return sorted(log.parent.glob("audit.worker-*"))
 
 
 def verify(*files: Path) -> Chains:
-    chains = Chains()
-    for file in files:
-        chains.read(file)
-    chains.finish()
-    return chains
+    return audit_chain.verify_files(files)
 
 
 def search(log: Path) -> Result:
@@ -140,31 +141,60 @@ async def test_search_reports_worker_files_that_expired_at_a_restart(log: Path) 
     assert [gap.reason for gap in search(log).gaps] == [GapReason.MISSING_ENTRIES]
 
 
-@pytest.mark.parametrize("worker", [0, 1])
-async def test_archived_file_names_are_not_reused_after_a_restart(log: Path, worker: int) -> None:
-    archive = log.with_name("archive")
-    archive.mkdir()
-    for run in range(4):
-        await run_device(log, chain=worker_chain(run) if worker else None, rotate_duration="24h")
-        for file in log.parent.glob("*.log.*"):
-            file.rename(archive / file.name)
-    assert sorted(file.suffix for file in archive.iterdir()) == [".00000001", ".00000002", ".00000003"]
-
-
-async def test_numbers_increase_without_extended_attributes(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture(params=["native", "without extended attributes"])
+def file_system(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     def reject(*_: object) -> None:
         raise OSError(errno.ENOTSUP, "Operation not supported")
 
-    monkeypatch.setattr(os, "getxattr", reject)
-    monkeypatch.setattr(os, "setxattr", reject)
+    if request.param != "native":
+        monkeypatch.setattr(os, "getxattr", reject)
+        monkeypatch.setattr(os, "setxattr", reject)
+
+
+@pytest.mark.usefixtures("file_system")
+@pytest.mark.parametrize("worker", [0, 1])
+@pytest.mark.parametrize(("archived", "rotations"), [("audit*.log.*", 5), ("audit*", 3)])
+async def test_archived_file_names_are_not_reused_after_a_restart(
+    log: Path, worker: int, archived: str, rotations: int
+) -> None:
+    archive = log.with_name("archive")
+    archive.mkdir()
+    for run in range(3):
+        await run_device(log, LARGE, LARGE, chain=worker_chain(run) if worker else None, rotate_bytes="1KiB")
+        for file in log.parent.glob(archived):
+            file.rename(archive / file.name)
+    assert sorted(int(file.suffix[1:]) for file in archive.glob("*.log.*")) == list(range(1, rotations + 1))
+    assert len(list(log.parent.glob(".*"))) <= 1
+
+
+@pytest.mark.usefixtures("file_system")
+async def test_start_stores_the_number_of_existing_files(log: Path) -> None:
+    rotated = log.with_name("audit.log.00000007")
+    rotated.touch()
+    await run_device(log, LARGE, rotate_bytes="1KiB")
+    rotated.unlink()
+    await run_device(log, rotate_bytes="1KiB")
+    assert log.with_name("audit.log.00000008").exists()
+
+
+@pytest.mark.parametrize("worker", [0, 1])
+async def test_unknown_number_skips_one_for_each_earlier_line(log: Path, worker: int) -> None:
+    chain = worker_chain(0) if worker else Chain(MAC)
+    chain.written([LARGE] * 7)
+    await run_device(log, LARGE, chain=chain)
+    await run_device(log, chain=worker_chain(1) if worker else None, rotate_bytes="1KiB")
+    assert [file.suffix for file in log.parent.glob("*.log.*")] == [".00000008"]
+
+
+@pytest.mark.usefixtures("file_system")
+async def test_numbers_continue_after_compressed_files(log: Path) -> None:
     log.with_name("audit.log.00000007.gz").touch()
     sink = await FileDevice().open({"file_path": str(log), "rotate_bytes": "1KiB"}, Chain(MAC), node_id="node-1")
-    large = event(text="x" * 1024)
-    await sink.write(large)
-    await sink.write(large)
+    await sink.write(LARGE)
+    await sink.write(LARGE)
     for file in log.parent.glob("*.log.*"):
         file.unlink()
-    await sink.write(large)
+    await sink.write(LARGE)
     await sink.close()
     assert [file.name for file in log.parent.glob("*.log.*")] == ["audit.log.00000009"]
 
@@ -176,7 +206,7 @@ async def test_new_files_get_the_mode_despite_the_umask(log: Path) -> None:
             await run_device(log, *[event()] * 10, chain=chain, mode="0640", rotate_bytes="1KiB")
     finally:
         os.umask(before)
-    assert {stat.S_IMODE(file.stat().st_mode) for file in log.parent.iterdir()} == {0o640}
+    assert {stat.S_IMODE(file.stat().st_mode) for file in log.parent.glob("audit*")} == {0o640}
 
 
 async def test_existing_file_keeps_its_mode(log: Path) -> None:
@@ -217,3 +247,39 @@ async def test_search_reports_a_damaged_first_line(log: Path) -> None:
     await run_device(log, event(), event())
     log.write_bytes(log.read_bytes()[1:])
     assert search(log).gaps
+
+
+@pytest.mark.parametrize(
+    ("prefix", "end", "gaps"), [("", "}", 0), ("vault: ", "}", 0), ("", "", 1), ("", ',"chain":1}', 1)]
+)
+async def test_search_tells_vault_lines_from_damaged_ones(log: Path, prefix: str, end: str, gaps: int) -> None:
+    await run_device(log)
+    line = '{"time":"2019-01-01T00:00:00Z","type":"response","request":{"operation":"read","path":"kv/payroll"}'
+    log.write_text(f"{prefix}{line}{end}\n{log.read_text()}")
+    assert len(search(log).gaps) == gaps
+
+
+@pytest.mark.parametrize("worker", [0, 1])
+async def test_verify_accepts_files_in_any_order(log: Path, monkeypatch: pytest.MonkeyPatch, worker: int) -> None:
+    monkeypatch.setattr(audit_chain, "DISORDER_MAX", 0)
+    await run_device(log, *[LARGE] * 4, chain=worker_chain(0) if worker else None, rotate_bytes="1KiB")
+    files = sorted(log.parent.glob("audit*"))
+    for order in itertools.permutations(files):
+        assert verify(*order).problems == []
+        assert verify(*(file for file in order if file.suffix != ".00000002")).problems
+
+
+async def test_failed_write_does_not_extend_a_truncated_file(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def truncate_and_fail(*_: object) -> int:
+        log.write_bytes(b"")
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    sink = await FileDevice().open({"file_path": str(log)}, Chain(MAC), node_id="node-1")
+    await sink.write(event())
+    with monkeypatch.context() as patched:
+        patched.setattr(type(sink), "_write_some", truncate_and_fail)
+        with pytest.raises(OSError, match="No space"):
+            await sink.write(event())
+    await sink.write(event())
+    await sink.close()
+    assert verify(log).problems == []
