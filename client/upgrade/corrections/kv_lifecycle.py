@@ -14,7 +14,8 @@ CORRECTIONS = (
     Correction(
         area="finished rotations",
         change="An HTTP rotator's `finishSecret` is not repeated once its version has been replaced. `AWSPENDING` on"
-        " the version of a finished rotation no longer blocks the next, and repeating its request starts no rotation",
+        " the version of a finished rotation no longer blocks the next, and repeating its request starts no rotation."
+        " A function that does not move `AWSCURRENT` is retried with backoff",
         action="Expect the rotations that `attention` lists as not finished to resume",
         reason="safety",
         check="when your clients write",
@@ -25,9 +26,18 @@ CORRECTIONS = (
         " `REVOKE`. `NAME_clone` loses the privileges that `NAME` lacks, and also gets its roles, column and routine"
         " privileges, and `REQUIRE SSL`. An administrator who cannot read privileges no longer creates a user without"
         " any",
-        action="Review the privileges of `NAME`, and check that the rotator's administrator may grant them",
+        action="Grant `NAME` what only `NAME_clone` has and your application needs. Check that the rotator's"
+        " administrator may grant the privileges and roles of `NAME`, because the rotation otherwise fails",
         reason="security",
         check="the privileges in your databases",
+    ),
+    Correction(
+        area="alternating PostgreSQL users",
+        change="A rotation to `NAME_clone` copies the settings of `NAME`, and `$user` in its `search_path` becomes"
+        " `NAME`. Applications did not find their tables as the clone",
+        action="Change settings on `NAME`. Move any tables that the clone created in the wrong schema",
+        reason="safety",
+        check="the settings in your databases",
     ),
     Correction(
         area="KV transfers",

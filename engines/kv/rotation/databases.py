@@ -15,6 +15,7 @@ from typing import Any, NamedTuple, Protocol
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.engines.kv.rotation.mariadb import COPY_PRIVILEGES
+from holdfast.engines.kv.rotation.postgresql import COPY_SETTINGS, USE_ORIGINAL_SCHEMA
 from holdfast.engines.kv.rotation.rotators import DATABASES, Rotator
 from holdfast.proto.errors import FailedPrecondition
 
@@ -50,6 +51,7 @@ class _Dialect(NamedTuple):
     other: run by an administrator; sets another user's password, creating that user with the first user's privileges if
         it does not exist.
     verify: fails unless the session belongs to the account whose privileges `other` copies.
+    prepare: run by the clone after `other`.
     """
 
     port: int
@@ -57,6 +59,7 @@ class _Dialect(NamedTuple):
     own: str
     other: tuple[str, ...]
     verify: tuple[str, ...] = ()
+    prepare: tuple[str, ...] = ()
 
 
 _DIALECTS: Mapping[str, _Dialect] = {
@@ -72,7 +75,9 @@ _DIALECTS: Mapping[str, _Dialect] = {
   END IF;
 END $holdfast$""",
             """ALTER ROLE "{{name}}" WITH LOGIN PASSWORD '{{new}}'""",
+            COPY_SETTINGS,
         ),
+        prepare=(USE_ORIGINAL_SCHEMA,),
     ),
     "mariadb": _Dialect(
         3306,
@@ -148,6 +153,9 @@ async def set_password(
         texts = _render_statements(kind.other, {"name": name, "first": _user(current), "new": password})
         login = _user(admin), (str(admin.get("password", "")),)
         await databases.run_as(plugin_name, _url(rotator, kind, admin), login, texts, until)
+        if kind.prepare and name.endswith(CLONE):
+            texts = _render_statements(kind.prepare, {"name": name, "first": _user(current)})
+            await databases.run_as(plugin_name, url, (name, (password,)), texts, until)
     await log_in(databases, rotator, new, until)
 
 

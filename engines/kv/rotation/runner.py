@@ -122,11 +122,15 @@ async def _advance(services: Services, context: PeriodicContext, view: StorageVi
         if isinstance(error, Fatal):
             raise
         cause = error.error if isinstance(error, NothingDone) else error
-        pause_s = min(PAUSE_S_MAX, PAUSE_S * 2 ** min(rotation.tries, 10))
+        pause_s = _backoff_s(rotation)
         after = msgspec.structs.replace(rotation, tries=rotation.tries + 1, problem=cause.message, due=now + pause_s)
         step = STEPS[min(rotation.step, len(STEPS) - 1)]
         log.warning("rotation_failed", step=step, problem=cause.reason, tries=after.tries, again_s=pause_s)
     save_rotation(view, secret_id, rotation, after)
+
+
+def _backoff_s(rotation: Rotation) -> int:
+    return min(PAUSE_S_MAX, PAUSE_S << min(rotation.tries, 10))
 
 
 class _RotationStep:
@@ -178,7 +182,10 @@ class _RotationStep:
             return self._done()  # repeating the step would undo the later change
         with self._context.extend_timeout(rotator.timeout), in_lane(self._rotation.rotator):
             await _threads(_call_http_rotator, rotator, self._event(step), Deadline(rotator.timeout))
-        return self._at(step + 1)
+        after = self._at(step + 1)
+        if after.step == len(STEPS):  # the last step has not succeeded until it is confirmed
+            return msgspec.structs.replace(after, tries=self._rotation.tries, problem=self._rotation.problem)
+        return after
 
     async def _was_current(self) -> bool:
         """Return whether the new version became current, and has since been replaced."""
@@ -236,7 +243,8 @@ class _RotationStep:
         secret = await self._secret()
         number = secret.number_of(self._rotation.version_id)
         if number is None or number > secret.current:
-            failed = msgspec.structs.replace(self._rotation, step=len(STEPS) - 1, due=self._now + PAUSE_S)
+            due = self._now + _backoff_s(self._rotation)
+            failed = msgspec.structs.replace(self._rotation, step=len(STEPS) - 1, due=due)
             problem = f"the rotator finished without moving {CURRENT} to the new version"
             return msgspec.structs.replace(failed, tries=failed.tries + 1, problem=problem)
         return self._done()

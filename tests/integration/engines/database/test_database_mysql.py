@@ -487,3 +487,52 @@ async def test_clone_requires_tls_if_the_original_does(mariadb: MysqlServer) -> 
     password = (await read_app_secret(rig))["password"]
     with pytest.raises(pymysql.OperationalError):
         mariadb.sql("SELECT 1", user="private_clone", password=password)
+
+
+async def test_privileges_on_dropped_objects_do_not_block_a_rotation(mariadb: MysqlServer) -> None:
+    rig = await alternating_node(mariadb, "migrated")
+    for statement in (
+        "CREATE DATABASE legacy",
+        "CREATE TABLE legacy.orders (id INT)",
+        "CREATE PROCEDURE legacy.report() SELECT 1",
+        "CREATE TABLE shop.notes (id INT, body TEXT)",
+        "GRANT SELECT (id), DELETE ON legacy.orders TO migrated",
+        "GRANT EXECUTE ON PROCEDURE legacy.report TO migrated",
+        "GRANT SELECT (id, body) ON shop.notes TO migrated",
+        "DROP DATABASE legacy",
+        "ALTER TABLE shop.notes DROP body",
+    ):
+        mariadb.sql(statement)
+    await rotate_to(rig, "migrated_clone")
+    password = (await read_app_secret(rig))["password"]
+    assert mariadb.sql("SELECT id FROM shop.notes", user="migrated_clone", password=password) == []
+
+
+@pytest.mark.parametrize(
+    ("user", "statement", "rotates"),
+    [
+        ("redundant", "GRANT SELECT ON shop.* TO {role}", True),
+        ("grantable", "GRANT {role} TO {admin} WITH ADMIN OPTION", True),
+        ("inactive", "GRANT {role} TO {admin} WITH ADMIN OPTION; GRANT INSERT ON shop.* TO {role}", False),
+        ("writer", "GRANT INSERT ON shop.things TO {role}", False),
+        ("observer", "GRANT PROCESS ON *.* TO {role}", False),
+        ("nesting", "CREATE ROLE included; GRANT included TO {role}", False),
+    ],
+)
+async def test_role_that_cannot_be_copied_blocks_a_rotation_only_if_it_adds_privileges(
+    mariadb: MysqlServer, user: str, statement: str, *, rotates: bool
+) -> None:
+    admin = f"{user}_admin"
+    role = f"{user}_role"
+    rig = await alternating_node(mariadb, user, admin)
+    for text in (
+        f"GRANT CREATE USER, SELECT ON *.* TO {admin} IDENTIFIED BY '{PASSWORD}' WITH GRANT OPTION",
+        f"GRANT SELECT ON shop.* TO {user}",
+        f"CREATE ROLE {role}",
+        f"GRANT {role} TO {user}",
+        f"SET DEFAULT ROLE {role} FOR {user}",
+        *statement.format(role=role, admin=admin).split("; "),
+    ):
+        mariadb.sql(text)
+    await rotate_to(rig, f"{user}_clone" if rotates else user)
+    assert bool((await rig.ask("read", "secret/rotation/app"))["problem"]) is not rotates

@@ -350,3 +350,29 @@ async def test_alternating_and_single_user_rotation(server: Postgres) -> None:
         assert server.sql("SELECT 1", user=name, password=after["password"])
         if before["username"] != name:
             assert server.sql("SELECT 1", user=before["username"], password=before["password"])
+
+
+async def test_clone_follows_the_schemas_and_settings_of_the_original(server: Postgres) -> None:
+    rig = await rotation_node(Connections(), type="postgresql", hosts=["127.0.0.1"], admin="admin")
+    ((database,),) = server.sql("SELECT current_database()")
+    server.sql("CREATE USER rotating CREATEROLE PASSWORD 'old'; SET ROLE rotating; CREATE USER tuned PASSWORD 'old'")
+    server.sql("""CREATE SCHEMA AUTHORIZATION tuned; CREATE SCHEMA "A, ""b'" AUTHORIZATION tuned""")
+    login = {"password": "old", "host": "127.0.0.1", "port": server.port, "dbname": database}
+    await rig.ask("update", "secret/data/admin", {"data": {"username": "rotating", **login}})
+    await rig.ask("update", "secret/data/app", {"data": {"username": "tuned", **login}})
+    query = "SELECT current_schemas(false), current_setting('DateStyle'), current_setting('transaction_read_only')"
+    for change in (
+        "SET log_statement = 'none'",  # which this administrator may not set
+        """SET search_path = "A, ""b'", public; ALTER ROLE tuned SET DateStyle = German, DMY""",
+        f'IN DATABASE {database} SET search_path = public, "$user"',
+        "SET default_transaction_read_only = on",
+    ):
+        server.sql(f"ALTER ROLE tuned {change}")
+        sessions = []
+        for user in ("tuned_clone", "tuned"):
+            await rig.ask("update", "secret/rotation/app")
+            await rig.jobs.run_periodic(after_s=LATE_S + 10)
+            value = await read_app_secret(rig)
+            assert value["username"] == user, await rig.ask("read", "secret/rotation/app")
+            sessions.append(server.sql(query, user=user, password=value["password"]))
+        assert sessions[0] == sessions[1], change

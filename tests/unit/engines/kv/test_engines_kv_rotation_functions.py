@@ -134,3 +134,13 @@ async def test_write_after_a_finished_rotation_does_not_block_the_next(function:
         await node.ask("update", "secret/rotation/app")
     await node.jobs.run_periodic(after_s=86_400 if is_scheduled else 10)
     assert function.events[0]["Step"] == "createSecret"
+
+
+async def test_function_that_never_moves_the_label_is_retried_with_backoff(function: Any) -> None:
+    node = await new_node(function)
+    await node.ask("update", "secret/rotation/app")
+    for _ in range(12):
+        await node.jobs.run_periodic(after_s=20)
+    calls = [event["Step"] for event in function.events].count("finishSecret")
+    assert 2 <= calls <= 5
+    assert (await node.ask("read", "secret/rotation/app"))["tries"] == calls
