@@ -184,6 +184,31 @@ def test_tab_with_outdated_deadlines_rejoins_the_session(ui: Ui) -> None:
             expect_heading(other, "Share")
 
 
+def test_unwrapped_secret_survives_a_login_in_another_tab(ui: Ui, api: Api) -> None:
+    wrapped = api.request("POST", "sys/wrapping/wrap", {"pin": "1357"}, wrap_ttl="1h")["wrap_info"]
+    page = ui.open("/share/unwrap", token="")
+    ui.fill("Wrapping token", wrapped["token"])
+    ui.click("Check token")
+    ui.click("Unwrap")
+    ui.expect_text("The token is now used up")
+    # A page's channels receive a message in the order of their creation, so the application's is first.
+    observer = page.evaluate_handle("""() => {
+        const channel = new BroadcastChannel("holdfast.session");
+        channel.onmessage = ({data}) => { if (data.kind === "offer") document.body.dataset.offered = "true" };
+        return channel;
+    }""")
+    with page.context.new_page() as other_page:
+        other = Ui(other_page, ui.running)
+        other.open("/share?with=token", token="")
+        other.fill("Token", ui.running.token)
+        other.click("Log in")
+        expect(page.locator("body")).to_have_attribute("data-offered", "true")
+    observer.dispose()
+    assert page.get_by_text("The token is now used up").is_visible()
+    ui.click("Reveal pin")
+    ui.expect_text("1357")
+
+
 def test_token_revocation_ends_session(ui: Ui, api: Api) -> None:
     token = api.create_token("revoked", 'path "secret/*" { capabilities = ["list"] }')
     ui.open("/secrets", token=token)

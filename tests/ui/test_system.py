@@ -188,3 +188,21 @@ def test_rekey_yields_shares_that_unseal_the_node(ui: Ui, rekeyed: Running, vaul
 
         api.write("sys/seal")
         assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]
+
+
+def test_new_unseal_keys_survive_an_idle_logout(ui: Ui, rekeyed: Running) -> None:
+    rekeyed.cluster.wait_serving()
+    with closing(Api(rekeyed)) as api:
+        threshold = api.request("GET", "sys/seal-status")["t"]
+        api.write("sys/rekey/init", {"secret_shares": 3, "secret_threshold": 2, "require_verification": False})
+        page = ui.open("/rekey", token=rekeyed.token, node=rekeyed.cluster.nodes[0])
+        submit_shares(ui, "Current key share", rekeyed.shares[:threshold])
+        ui.expect_text("They are already in effect")
+
+        page.evaluate("() => { const now = Date.now; Date.now = () => now() + 16 * 60000 }")
+        expect(page.get_by_role("button", name="Account: tester")).to_be_hidden()
+        assert page.get_by_text("They are already in effect").is_visible()
+        rekeyed.shares = [reveal(ui, f"share {number}") for number in (1, 3)]
+
+        api.write("sys/seal")
+        assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]

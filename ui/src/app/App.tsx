@@ -1,6 +1,6 @@
 /** Selects what to show: initialization, unsealing, the login or a screen. */
 import { LogIn, SearchX } from "lucide";
-import { useLayoutEffect } from "preact/hooks";
+import { useLayoutEffect, useRef } from "preact/hooks";
 import { grantsAnythingUnder, readGrants } from "../api/access";
 import { useQuery } from "../api/query";
 import { Alert, Card, Empty, ErrorState, LinkButton, Loading, Page, Toasts } from "../components";
@@ -36,17 +36,20 @@ function Gate() {
   const { status, error } = useStore(seal);
   const keys = useStore(newKeys);
   const session = useSession();
-  const isPublic = matchRoute(routes, useLocation().path)?.route.public;
+  const route = matchRoute(routes, useLocation().path)?.route;
+  // A new key discards everything that the previous session displayed.
+  const workspaceKey = useRef(session?.token);
+  if (!route?.outlivesSession) workspaceKey.current = session?.token;
 
   if (keys) return <SaveKeys keys={keys} />;
   // A node that seals itself must not discard a draft.
-  if (!isPublic && !(session && hasUnsavedChanges())) {
+  if (!route?.public && !(session && hasUnsavedChanges())) {
     if (!status) return <EntryPage title="Connecting">{error ? <ErrorState error={error} /> : <Loading />}</EntryPage>;
     if (!status.initialized) return <Initialize status={status} />;
     if (status.sealed) return <Unseal status={status} />;
     if (!session) return <Login onLogin={startSession} />;
   }
-  return <Workspace key={session?.token} />;
+  return <Workspace key={workspaceKey.current} />;
 }
 
 function Workspace() {
@@ -108,7 +111,7 @@ function Workspace() {
           </Page>
         )
       )}
-      <ChallengeDialog key={namespace} />
+      <ChallengeDialog key={`${namespace} ${session?.token}`} />
     </Shell>
   );
 }

@@ -4,7 +4,7 @@ import { clearToasts } from "../components";
 import { Store } from "../lib/store";
 import { discardDraft, keepDraft, keptDraft, resumeDraft } from "./keptDraft";
 import { endProviderSession } from "./providerSession";
-import { currentNamespace } from "./router";
+import { currentNamespace, hasUnsavedChanges } from "./router";
 import { IDLE_MINUTES, IDLE_MS, type Session, session } from "./session";
 
 const IDLE_WARNING_MS = 60_000;
@@ -199,6 +199,12 @@ async function checkToken(): Promise<void> {
   }
 }
 
+/** Whether this tab, which is logged out, can take another tab's login without losing anything. */
+function acceptsLogin(offered: Session): boolean {
+  if (hasUnsavedChanges()) return false; // such as an unwrapped secret, which is shown only once
+  return !keptDraft.value || offered.user === keptDraft.value.user;
+}
+
 export function watchSession(): void {
   if (!session.value) tell({ kind: "ask" });
   checkDeadlines();
@@ -209,8 +215,6 @@ export function watchSession(): void {
   }
   lastFailure.subscribe(checkToken);
 
-  // A tab that holds a draft accepts only its user's login from another tab.
-  const awaits = (offered: Session) => !keptDraft.value || offered.user === keptDraft.value.user;
   tabs.onmessage = ({ data: message }: MessageEvent<TabMessage>) => {
     const token = session.value?.token;
     if (message.kind === "ask") {
@@ -218,7 +222,7 @@ export function watchSession(): void {
       offerSession();
     } else if (message.kind === "end") {
       if (message.token === token) forget(message.reason);
-    } else if (token ? message.session.token === token : awaits(message.session)) {
+    } else if (token ? message.session.token === token : acceptsLogin(message.session)) {
       if (findEndReason(message.session, message.activeAt)) return;
       if (!token) resumeDraft(message.session.user);
       setActiveAt(token ? Math.max(activeAt, message.activeAt) : message.activeAt);

@@ -14,6 +14,8 @@ export interface Route {
   component: ComponentType<{ params: Params }>;
   /** Whether the screen also opens without a token and on a sealed node. */
   public?: boolean;
+  /** Whether a public screen keeps its state when a session starts or ends. */
+  outlivesSession?: boolean;
   /** Whether the screen keeps its state when only its parameters change. */
   keepMounted?: boolean;
 }

@@ -36,7 +36,7 @@ export const systemSections: Section[] = [
     group: "Operations",
     path: "/rekey",
     needs: ["sys/rekey/"],
-    routes: [{ pattern: "/rekey", component: Rekey, public: true }],
+    routes: [{ pattern: "/rekey", component: Rekey, public: true, outlivesSession: true }],
   },
   {
     title: "System API",
