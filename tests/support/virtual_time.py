@@ -1,6 +1,7 @@
 """An event loop on virtual time: the clock jumps ahead whenever no task is ready.
 
-Code in it must wait only for the loop: no threads, and no sockets except pairs with both ends in the loop.
+Code in it must wait only for the loop: no threads except through `run_in_executor`, and no sockets except pairs with
+both ends in the loop.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import asyncio
 import selectors
 import time
 from collections.abc import Callable, Coroutine
+from concurrent.futures import wait
 from contextlib import AbstractContextManager
 from functools import wraps
 from typing import Any, TypeVar
@@ -44,9 +46,11 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         return 1000.0 + self._skipping.skipped_s
 
     def run_in_executor(self, executor: Any, func: Callable[..., T], *args: Any) -> asyncio.Future[T]:
-        """Run work for the default executor in the loop, because virtual time does not wait for threads."""
+        """Block the loop during a job, or deadlines would pass. The default executor's jobs run in the loop itself."""
         if executor is not None:
-            return super().run_in_executor(executor, func, *args)
+            job = executor.submit(func, *args)
+            wait([job])
+            return asyncio.wrap_future(job, loop=self)
 
         async def run() -> T:
             return func(*args)

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from concurrent.futures import ThreadPoolExecutor, wait
 
 import jwt
 import pytest
@@ -25,19 +24,6 @@ from holdfast.auth.jwt import JwtMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated, Unavailable, Unreachable
 
 pytestmark = pytest.mark.loopback_only
-
-
-class WaitingExecutor(ThreadPoolExecutor):
-    def submit(self, *arguments):
-        future = super().submit(*arguments)
-        wait([future])
-        return future
-
-
-@pytest.fixture(autouse=True)
-def wait_for_outbound_calls(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Virtual time does not wait for threads, so a request's deadline could pass during a call."""
-    monkeypatch.setattr("holdfast.core.outbound.resources.ThreadPoolExecutor", WaitingExecutor)
 
 
 async def lose(primary: ServedCluster, secondary: ServedCluster) -> None:
