@@ -34,7 +34,7 @@ _TOKEN = re.compile(r"\bh[a-z]{2}\.[\w-]{20}")
 _PLAIN_PAGE = "/ui/assets/icon.svg"
 """A page of the UI's origin that runs no script."""
 
-_ALLOWED_KEYS = ("holdfast.theme", "holdfast.login", "holdfast.logout")
+_ALLOWED_KEYS = ("holdfast.theme", "holdfast.login", "holdfast.logout", "holdfast.provider.logout")
 
 _SET_SESSION = """(token) => {
     sessionStorage.clear();

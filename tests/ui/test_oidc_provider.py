@@ -227,6 +227,20 @@ def test_login_that_awaits_consent_ends_when_idle(ui: Ui, tenant: Tenant) -> Non
     ui.expect_text("unused for too long")
 
 
+def test_login_that_awaits_consent_ends_at_logout(ui: Ui, tenant: Tenant) -> None:
+    tenant.write(PROVIDER, keep_session=True)
+    wiki = tenant.register("wiki")
+    wiki.begin(ui, prompt="consent")
+    log_in(ui)
+    ui.expect_text("Continue as ada?")
+    with ui.page.context.new_page() as page:
+        page.goto(wiki.metadata["end_session_endpoint"])
+        Ui(page, ui.running).click("Log out")
+        eventually(lambda: ui.page.evaluate("'holdfast.provider.logout' in localStorage"), "the storage is shared")
+    ui.click("Continue")
+    ui.expect_text("You logged out in another tab")
+
+
 def test_response_of_another_route_allows_no_redirect(ui: Ui, tenant: Tenant) -> None:
     ui.page.route("**/login-options?*", lambda route: route.fulfill(json={"data": {}}))
     tenant.register("wiki").begin(ui, prompt="none")

@@ -9,6 +9,7 @@ import { api, hasStatus, isDenied } from "../api/client";
 import { IDLE_MS, type Session } from "./session";
 
 const KEY = "holdfast.provider";
+const LOGOUT_KEY = "holdfast.provider.logout";
 const COOKIE_ATTRIBUTES = `Path=/ui; SameSite=Lax${location.protocol === "https:" ? "; Secure" : ""}`;
 /** Clusters on different ports of one host share their cookies. */
 const COOKIE_PREFIX = `${KEY}.${location.port}=`;
@@ -75,10 +76,14 @@ export async function findProviderSession(namespace: string): Promise<Session | 
   return session?.namespace === namespace ? session : undefined;
 }
 
+/** Return a value that changes with each logout, so that a login that awaits consent can end too. */
+export const readLastProviderLogout = (): string | null => localStorage.getItem(LOGOUT_KEY);
+
 /** Remove the session from the browser, and return the result of `revokeIssuedToken`. */
 export async function endProviderSession(): Promise<boolean> {
   const session = load();
   localStorage.removeItem(KEY);
+  localStorage.setItem(LOGOUT_KEY, String(Date.now()));
   setMask("");
   return !session || revokeIssuedToken(session);
 }

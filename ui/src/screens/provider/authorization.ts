@@ -3,6 +3,7 @@ import { hasStatus, isDenied } from "../../api/client";
 import {
   findProviderSession,
   keepProviderSession,
+  readLastProviderLogout,
   recordProviderActivity,
   revokeIssuedToken,
 } from "../../app/providerSession";
@@ -42,6 +43,7 @@ export const application: Application = {
 let options: LoginOptions | undefined;
 
 let loggedInAt = 0;
+let logoutBeforeLogin: string | null = null;
 
 export const keepsSession = (): boolean => Boolean(options?.keep_session);
 
@@ -91,6 +93,7 @@ export async function continueSession({ token, namespace }: Session): Promise<St
 
 export async function acceptLogin(session: Session): Promise<Step> {
   loggedInAt = Date.now();
+  logoutBeforeLogin = readLastProviderLogout();
   return prompts.has("consent") ? { kind: "confirm", session, isNew: true } : finishLogin(session);
 }
 
@@ -98,6 +101,7 @@ export async function acceptLogin(session: Session): Promise<Step> {
 export async function finishLogin(session: Session): Promise<Step> {
   try {
     if (Date.now() - loggedInAt >= IDLE_MS) throw new Error("This login was unused for too long. Log in again.");
+    if (logoutBeforeLogin !== readLastProviderLogout()) throw new Error("You logged out in another tab. Log in again.");
     // A login for this request satisfies any max_age, including 0. A token that the user entered may be old.
     const code = await requestCode(session.token, session.issued ? undefined : maxAge);
     await (keepsSession() ? keepProviderSession(session) : revokeIssuedToken(session));
