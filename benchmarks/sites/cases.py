@@ -66,6 +66,14 @@ def secret_ids(site: Deployment) -> Iterator[Row]:
     yield Row("secret IDs of one role a second", "twice Vault's", f"{result.operations / result.wall_s:.0f}")
 
 
+def wrapped_reads(site: Deployment) -> Iterator[Row]:
+    """Read one secret with response wrapping at a far follower."""
+    read = build_request(f"secret/data/{HOT}", site.fleet.token, expected="creation_path")
+    call = replace(read, headers=(*read.headers, (b"x-vault-wrap-ttl", b"1h")))
+    result = site.saturate(site.far_follower, itertools.repeat(call), 100)
+    yield Row("wrapped reads of one secret a second", "", f"{result.operations / result.wall_s:.0f}")
+
+
 def expiry(site: Deployment) -> Iterator[Row]:
     """Issue short leases, and poll when each disappears."""
     path = _mount_leases(site.cluster, "expiring", LEASE_TTL_S)
@@ -163,6 +171,7 @@ CASES = {
     "round-trips": round_trips,
     "mix": mix,
     "secret-ids": secret_ids,
+    "wrapped-reads": wrapped_reads,
     "watches": watches,
     "expiry": expiry,
     "revocation": revocation,

@@ -77,7 +77,7 @@ def sites(
 ) -> None:
     """Measure five nodes in three distant sites, with a fleet of services. Needs root.
 
-    The cases are round-trips, mix, secret-ids, watches, expiry and revocation.
+    The cases are round-trips, mix, secret-ids, wrapped-reads, watches, expiry and revocation.
 
     Example: holdfast-bench sites round-trips --round-trip-ms 20 --tokens 1500
     """
