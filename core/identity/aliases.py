@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount
+from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount, store_of
 from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
@@ -114,7 +114,7 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if existing is not None:
         await effects.authorize_alias_write(ctx, effects.WRITE_ENTITY_ALIAS, existing.id)
         if (alias.mount_accessor, alias.name) != (existing.mount_accessor, existing.name):
-            await _check_name_is_free(await directory_for_mount(ctx, view, alias.mount_accessor), alias)
+            await _check_name_is_free(ctx, view, alias)
     canonical_id = ctx.data["canonical_id"] or ctx.data["entity_id"]
     is_unchanged = existing is not None and msgspec.structs.replace(existing, updated=ctx.now) == alias
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
@@ -124,10 +124,10 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     return Response(data={"id": alias.id, "canonical_id": entity.id}, warnings=(_SHARED,) if is_shared else ())
 
 
-async def _check_name_is_free(entities: Directory, alias: Alias) -> None:
+async def _check_name_is_free(ctx: HandlerContext, view: StorageView, alias: Alias) -> None:
     """Raise AlreadyExists if a site's own alias would hide a shared one. The index keeps those apart."""
-    applies_here = entities.site and alias.site in (entities.site, msgspec.UNSET)
-    if applies_here and await entities.entity_of_alias(alias.mount_accessor, alias.name) is not None:
+    site = alias.site or (await directory_for_mount(ctx, view, alias.mount_accessor)).site
+    if site and await Directory(store_of(view), site).entity_of_alias(alias.mount_accessor, alias.name) is not None:
         raise AlreadyExists(f"{ALIAS_TAKEN}: choose another name, or update the existing one")
 
 

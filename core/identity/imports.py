@@ -12,13 +12,16 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
+import msgspec
+
 from holdfast.core.identity import fields
-from holdfast.core.identity.context import directory, store_of
-from holdfast.core.identity.directory import is_id
+from holdfast.core.identity.context import directory, mounts, store_of
+from holdfast.core.identity.directory import Directory, is_id
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.methods import METHOD_FIELDS, method_from_parameters
 from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Enforcement, Settings
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
+from holdfast.core.identity.sites import site_of, store_site_if_used
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -38,6 +41,7 @@ from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, secret_of
 from holdfast.core.plugin.helpers.imported import ImportedMetadata, UnixTime
 from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import InvalidArgument
+from holdfast.storage.view import View, transaction_of
 
 _LIST_MAX = 20_000
 
@@ -144,12 +148,21 @@ def import_paths() -> Sequence[PathSpec]:
 
 
 async def _import_entities(ctx: HandlerContext, view: StorageView) -> Response:
+    assert isinstance(view, View), "the identity store is built in"
+    txn = transaction_of(view)
     entities = directory(view)
+    # A snapshot has only its own cluster's local aliases.
+    sites = {mount.accessor: await site_of(txn, ctx.scope, mount) for mount in (await mounts(view)).mounts.values()}
     async for item in paced(ctx.data["entities"]):
         stored = {name: value for name, value in item.items() if name not in ("aliases", "totp_secrets")}
         stored |= fields.policy_attributes(item["policies"])
-        entity = Entity(**stored, aliases=tuple(Alias(**alias) for alias in item["aliases"]))
+        aliases = [
+            Alias(**alias, site=sites.get(alias["mount_accessor"]) or msgspec.UNSET) for alias in item["aliases"]
+        ]
+        entity = Entity(**stored, aliases=tuple(aliases))
         await entities.put_entity(entity, await entities.entity(entity.id))
+        for site in {alias.site for alias in aliases if alias.site}:
+            await store_site_if_used(txn, ctx.scope, Directory(store_of(view), site), entity.id)
         for alias in entity.aliases if ctx.data["ignore_case"] else ():
             entities.ignore_case_of("entity", alias)
         for secret in item["totp_secrets"]:

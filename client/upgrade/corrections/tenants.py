@@ -27,9 +27,11 @@ def find_local_auth_mounts(survey: Survey) -> Findings:
 CORRECTIONS = (
     Correction(
         area="entities of local auth mounts",
-        change="From feature level 6, an alias that a login creates matches only in its cluster and DR secondaries",
+        change="From feature level 6, an alias that a login or an import creates has `local=true`. Logins and"
+        " lookups by name find it only in its cluster and DR secondaries",
         action="Existing aliases [stay shared](../concepts/identity.md#local-auth-mounts): delete those whose name"
-        " belongs to different users. Create an alias in advance for a user who needs one entity in all clusters",
+        " belongs to different users. Create an alias in advance for a user who needs one entity in all clusters."
+        " Otherwise look up, restrict and disable the user's entity in each cluster",
         reason="security",
         check=find_local_auth_mounts,
     ),

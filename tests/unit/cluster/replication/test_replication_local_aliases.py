@@ -10,8 +10,9 @@ from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.virtual_time import virtual
 
+from holdfast.cluster.replication.records import Mode
 from holdfast.core.background.deferred_writes import DeferredWrites
-from holdfast.proto.errors import AlreadyExists, PermissionDenied
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 
 
@@ -113,3 +114,48 @@ async def test_alias_has_no_site_while_a_member_may_run_an_earlier_release() -> 
     await enable(node)
     entity = await node.ask("read", f"identity/entity/id/{(await log_in(node))['entity_id']}")
     assert not entity["aliases"][0]["local"]
+
+
+@virtual
+async def test_merge_cannot_detach_a_user_from_the_entity_in_one_cluster() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        alias = {"name": "app", "mount_accessor": await enable(secondary)}
+        target, source = [(await log_in(cluster))["entity_id"] for cluster in (primary, secondary)]
+        merge = {"to_entity_id": target, "from_entity_ids": [source], "force": True}
+        with pytest.raises(FailedPrecondition, match="different clusters") as raised:
+            await secondary.ask("update", "identity/entity/merge", merge)
+        for alias_id in raised.value.details["conflicting_alias_ids"].split(","):
+            await secondary.ask("delete", f"identity/entity-alias/id/{alias_id}")
+        await secondary.ask("update", "identity/entity-alias", alias | {"canonical_id": target})
+        await secondary.ask("update", "identity/entity/merge", merge)
+        for cluster in (primary, secondary):
+            assert (await log_in(cluster))["entity_id"] == target
+
+
+@virtual
+async def test_renaming_another_clusters_alias_cannot_hide_a_shared_one() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        await primary.ask("update", "identity/entity-alias", {"name": "ann", "mount_accessor": await enable(secondary)})
+        entity = await primary.ask("read", f"identity/entity/id/{(await log_in(secondary))['entity_id']}")
+        with pytest.raises(AlreadyExists):
+            await primary.ask("update", f"identity/entity-alias/id/{entity['aliases'][0]['id']}", {"name": "ann"})
+
+
+@pytest.mark.parametrize("mode", list(Mode))
+@virtual
+async def test_imported_alias_matches_only_where_the_imported_users_are(mode: Mode) -> None:
+    async with clusters("A", "B", keys=True) as (a, b):
+        primary = await ServedCluster(a).bootstrap()
+        other = await ServedCluster(b).bootstrap()
+        await primary.ask("delete", "sys/mounts/secret")
+        for step in ("begin", "finish"):
+            await primary.ask("update", f"sys/import/{step}", {"digest": "0" * 64})
+        common = {"id": "dcdf333e-af87-2e7c-4db0-660eaa465c61", "name": "app", "created": 1, "updated": 1}
+        entity = common | {"policies": ["admin"], "aliases": [common | {"mount_accessor": await enable(primary)}]}
+        await primary.ask("update", "identity/import/entities", {"entities": [entity]})
+        await b.follow(a, mode)
+        await b.catch_up(a)
+        await b.promote(mode, force=True)
+        promoted = ServedCluster(b)
+        promoted.token = primary.token if mode is Mode.DR else other.token
+        assert ("admin" in (await log_in(promoted))["policies"]) == (mode is Mode.DR)

@@ -129,7 +129,7 @@ class TestIdentity:
         fields = "id name metadata policies disabled direct_group_ids inherited_group_ids merged_entity_ids"
         assert _select(actual, fields) == _select(expected, fields)
         assert datetime.fromisoformat(actual["creation_time"]) == datetime.fromisoformat(expected["creation_time"])
-        fields = "id name mount_accessor mount_path metadata custom_metadata"
+        fields = "id name mount_accessor mount_path metadata custom_metadata local"
         assert [_select(alias, fields) for alias in actual["aliases"]] == [_select(expected["aliases"][0], fields)]
 
     @pytest.mark.parametrize("name", ["inner", "outer", "external"])
