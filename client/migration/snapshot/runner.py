@@ -138,7 +138,7 @@ class _Sender:
     def _send_supported(self, step: Step) -> Sequence[str]:
         try:
             return self._send(step)
-        except errors.FailedPrecondition:
+        except (errors.FailedPrecondition, errors.InvalidArgument):  # 0.6.0 does not know the parameters
             opt_ins = _OPT_INS.intersection(step.data) if step.kind.endswith((" role", "auth configuration")) else ()
             if not opt_ins:
                 raise

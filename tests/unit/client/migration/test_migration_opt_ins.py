@@ -7,9 +7,11 @@ import pytest
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import _Sender
 from holdfast.client.migration.snapshot.scope import Step
+from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel
 
 
+@pytest.mark.parametrize("is_known", [True, False], ids=["earlier level", "earlier release"])
 @pytest.mark.parametrize(
     ("kind", "path", "opt_in"),
     [
@@ -17,11 +19,15 @@ from holdfast.storage.feature_level import FeatureLevel
         ("auth configuration", "auth/radius/config", "reauthenticate_on_renewal"),
     ],
 )
-def test_object_is_imported_without_its_opt_in_and_with_a_note(kind: str, path: str, opt_in: str) -> None:
+def test_object_is_imported_without_its_opt_in_and_with_a_note(
+    kind: str, path: str, opt_in: str, is_known: bool
+) -> None:
     stored = []
 
     def send(step: Step) -> list[str]:
         if opt_in in step.data:
+            if not is_known:
+                raise InvalidArgument("the request has an unsupported parameter")
             FeatureLevel.V0_6.require(FeatureLevel.V0_7, opt_in)
         stored.append(step.data)
         return []
