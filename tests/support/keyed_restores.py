@@ -1,9 +1,8 @@
 """Saves and restores the snapshot of a KeyedCluster, in virtual time."""
 
 import hashlib
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from support.clusters.keyed import KeyedCluster
 from support.snapshot_files import file_of
@@ -11,15 +10,6 @@ from support.snapshot_files import file_of
 from holdfast.cluster.snapshot.distribution import Distribution
 from holdfast.cluster.snapshot.restore import Restored, Restorer
 from holdfast.cluster.snapshot.spool import Spool
-
-T = TypeVar("T")
-
-
-class InlineDistribution(Distribution):
-    """Uses no thread, because virtual time would not wait for it."""
-
-    async def work(self, job: Callable[[], T]) -> T:
-        return job()
 
 
 class NoPeers:
@@ -40,7 +30,7 @@ async def save(cluster: KeyedCluster) -> bytes:
 async def restore(cluster: KeyedCluster, file: bytes, folder: Path, *, force: bool = False) -> Restored:
     """Restore a file. If its keys replace the cluster's, the cluster is left sealed."""
     calls: Any = NoPeers()
-    distribution = InlineDistribution(cluster.raft, calls, Spool(folder), node_id="a", runtime=cluster.runtime("a"))
+    distribution = Distribution(cluster.raft, calls, Spool(folder), node_id="a", runtime=cluster.runtime("a"))
     sha256 = hashlib.sha256(file).digest()
     distribution.spool.path(sha256).write_bytes(file)
     cluster.raft.on_replaced(lambda keys_replaced: keys_replaced and cluster.seal.seal("the keys were replaced"))

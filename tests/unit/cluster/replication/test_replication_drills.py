@@ -28,13 +28,6 @@ from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 
 
-class InlineDistribution(Distribution):
-    """Uses no thread, because virtual time would not wait for it."""
-
-    async def work(self, job: Any) -> Any:
-        return job()
-
-
 class NoPeers:
     def serve(self, name: str, handler: object) -> None:
         """Ignore the handler: the cluster has one node."""
@@ -44,7 +37,7 @@ async def restore(cluster: KeyedCluster, source: KeyedCluster, folder: Path, *, 
     """Restore a new snapshot of `source` with force, and unseal."""
     file = file_of(await source.snapshot(), per_block=50, cluster_id=source.parts["a"].site().cluster_id)
     calls: Any = NoPeers()
-    distribution = InlineDistribution(cluster.raft, calls, Spool(folder), node_id="a", runtime=cluster.runtime("a"))
+    distribution = Distribution(cluster.raft, calls, Spool(folder), node_id="a", runtime=cluster.runtime("a"))
     sha256 = hashlib.sha256(file).digest()
     distribution.spool.path(sha256).write_bytes(file)
     cluster.raft.on_replaced(lambda keys_replaced: keys_replaced and cluster.seal.seal("the keys were replaced"))

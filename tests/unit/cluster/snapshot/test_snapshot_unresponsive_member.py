@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 from support.clusters import clusters
-from support.keyed_restores import InlineDistribution, NoPeers
+from support.keyed_restores import NoPeers
 from support.virtual_time import virtual
 
-from holdfast.cluster.snapshot.distribution import PREPARE_CALL, PREPARE_TIMEOUT_S
+from holdfast.cluster.snapshot.distribution import PREPARE_CALL, PREPARE_TIMEOUT_S, Distribution
 from holdfast.cluster.snapshot.spool import Spool
 from holdfast.proto.errors import OutcomeUnknown
 
@@ -28,9 +28,7 @@ class FrozenMember(NoPeers):
 
 async def prepare_on(member: NoPeers, directory: Path, *, timeout_s: float) -> None:
     async with clusters("London", keys=True) as (london,):
-        distribution = InlineDistribution(
-            london.raft, member, Spool(directory), node_id="a", runtime=london.runtime("a")
-        )
+        distribution = Distribution(london.raft, member, Spool(directory), node_id="a", runtime=london.runtime("a"))
     async with asyncio.timeout(timeout_s):
         await distribution.prepare_on("b", bytes(32), "a")
 
