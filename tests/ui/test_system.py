@@ -206,3 +206,28 @@ def test_new_unseal_keys_survive_an_idle_logout(ui: Ui, rekeyed: Running) -> Non
 
         api.write("sys/seal")
         assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]
+
+
+def test_unseal_keys_from_the_system_api_survive_a_logout_and_a_seal(ui: Ui, rekeyed: Running) -> None:
+    rekeyed.cluster.wait_serving()
+    with closing(Api(rekeyed)) as api:
+        threshold = api.request("GET", "sys/seal-status")["t"]
+        settings = {"secret_shares": 3, "secret_threshold": 2, "require_verification": False}
+        started = api.request("POST", "sys/rekey/init", settings)
+        nonce = started.get("data", started)["nonce"]
+        for share in rekeyed.shares[1:threshold]:
+            api.write("sys/rekey/update", {"key": share, "nonce": nonce})
+        page = ui.open("/system?endpoint=rekey/update&verb=write", token=rekeyed.token, node=rekeyed.cluster.nodes[0])
+        page.locator("main form [type=password], main form textarea").first.fill(rekeyed.shares[0])
+        ui.fill("Nonce", nonce)
+        ui.click("Send request")
+        with page.expect_response("**/sys/rekey/update"):
+            ui.click("Send")
+
+        page.evaluate("() => { const now = Date.now; Date.now = () => now() + 16 * 60000 }")
+        page.keyboard.press("Shift")
+        assert page.evaluate("sessionStorage['holdfast.session']") is None
+        api.write("sys/seal")
+        ui.expect_text("These keys are shown only once")
+        rekeyed.shares = [reveal(ui, f"share {number}") for number in (1, 3)]
+        assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]

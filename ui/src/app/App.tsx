@@ -11,11 +11,13 @@ import { Login } from "../screens/entry/Login";
 import { Unseal } from "../screens/entry/Unseal";
 import { AccountButton } from "./Account";
 import { ChallengeDialog } from "./ChallengeDialog";
+import { keptDraft } from "./keptDraft";
 import { expiryWarning, idleWarning, startSession } from "./lifecycle";
 import { NamespaceButton } from "./Namespaces";
 import { PaletteButton } from "./Palette";
 import { currentNamespace, hasUnsavedChanges, href, matchRoute, navigate, useLocation } from "./router";
 import { Shell } from "./Shell";
+import { RestoredResult } from "./ShownOnce";
 import { seal } from "./seal";
 import { sections } from "./sections";
 import { useSession } from "./session";
@@ -40,10 +42,12 @@ function Gate() {
   // A new key discards everything that the previous session displayed.
   const workspaceKey = useRef(session?.token);
   if (!route?.outlivesSession) workspaceKey.current = session?.token;
+  const awaitsLogin = useStore(keptDraft)?.noun === "result" && !route?.outlivesSession;
+  const isPublic = route?.public && !awaitsLogin;
 
   if (keys) return <SaveKeys keys={keys} />;
   // A node that seals itself must not discard a draft.
-  if (!route?.public && !(session && hasUnsavedChanges())) {
+  if (!isPublic && !(session && hasUnsavedChanges())) {
     if (!status) return <EntryPage title="Connecting">{error ? <ErrorState error={error} /> : <Loading />}</EntryPage>;
     if (!status.initialized) return <Initialize status={status} />;
     if (status.sealed) return <Unseal status={status} />;
@@ -111,6 +115,7 @@ function Workspace() {
           </Page>
         )
       )}
+      {session && <RestoredResult key={session.token} />}
       <ChallengeDialog key={`${namespace} ${session?.token}`} />
     </Shell>
   );

@@ -1,4 +1,4 @@
-/** Keeps an editor's unsaved state from the end of a session until the same user logs in again, in memory only. */
+/** Keeps a draft or a result from the end of a session until the same user logs in again, in memory only. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import { toast } from "../components";
 import { Store } from "../lib/store";
@@ -7,6 +7,7 @@ import { currentNamespace, navigate } from "./router";
 interface Draft {
   /** Identifies the editor, including its namespace. */
   key: string;
+  noun: "draft" | "result";
   url: string;
   state: unknown;
 }
@@ -27,8 +28,8 @@ export function resumeDraft(user: string | undefined): void {
   if (keptDraft.value.user === user) {
     navigate(keptDraft.value.url, { replace: true });
   } else {
+    toast(`The unsaved ${keptDraft.value.noun} was discarded, because this login has another identity.`, "danger");
     discardDraft();
-    toast("The unsaved draft was discarded, because this login has another identity.", "danger");
   }
 }
 
@@ -44,9 +45,9 @@ export function useRestoredDraft<T>(name: string): T | undefined {
 }
 
 /** Keep `state` if the session ends. It is undefined while nothing is unsaved. */
-export function useDraftBackup(name: string, state: unknown): void {
+export function useDraftBackup(name: string, state: unknown, noun: Draft["noun"] = "draft"): void {
   useLayoutEffect(() => {
-    if (state) openDraft = { key: keyOf(name), url: location.pathname + location.search, state };
+    if (state) openDraft = { key: keyOf(name), noun, url: location.pathname + location.search, state };
     return () => {
       openDraft = undefined;
     };

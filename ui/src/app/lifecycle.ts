@@ -11,6 +11,7 @@ const IDLE_WARNING_MS = 60_000;
 const EXPIRY_WARNING_MS = 60_000;
 const RENEW_RETRY_MS = 30_000;
 const ACTIVITY_KEY = "holdfast.activity";
+const OWNER_KEY = "holdfast.owner";
 /** In localStorage, because a tab that is discarded, closed or on another site receives no messages. */
 const LOGOUT_KEY = "holdfast.logout";
 
@@ -50,6 +51,11 @@ const tabs = new BroadcastChannel("holdfast.session");
 const tell = (message: TabMessage) => tabs.postMessage(message);
 let activeAt = Number(sessionStorage.getItem(ACTIVITY_KEY) ?? Date.now());
 const readLastLogout = () => localStorage.getItem(LOGOUT_KEY) ?? undefined;
+const randomId = () => crypto.getRandomValues(new Uint32Array(2)).join("-");
+
+/** Whose session ended in this tab. A later logout frees the tab for anyone. */
+type Owner = Pick<Session, "user" | "lastLogout">;
+const ownerOf = ({ user, loginId, lastLogout }: Session): Owner => ({ user: user ?? loginId, lastLogout });
 
 function setActiveAt(time: number): void {
   activeAt = time;
@@ -65,7 +71,7 @@ export function startSession(started: Session): void {
   setActiveAt(Date.now());
   logoutReason.set("");
   resumeDraft(started.user);
-  session.set({ ...started, lastLogout: readLastLogout() });
+  session.set({ ...started, loginId: randomId(), lastLogout: readLastLogout() });
   offerSession();
 }
 
@@ -114,6 +120,7 @@ function forget(reason: string): void {
   idleWarning.set(false);
   expiryWarning.set(false);
   keepDraft(session.value?.user);
+  if (session.value) sessionStorage.setItem(OWNER_KEY, JSON.stringify(ownerOf(session.value)));
   clearToasts();
   session.set(null);
 }
@@ -126,7 +133,7 @@ export async function logOut(reason = "", { revoke = false } = {}): Promise<void
   if (!reason) {
     // The user asked to log out, and confirmed that.
     discardDraft();
-    localStorage.setItem(LOGOUT_KEY, crypto.getRandomValues(new Uint32Array(2)).join("-"));
+    localStorage.setItem(LOGOUT_KEY, randomId());
     void endProviderSession();
   }
   tell({ kind: "end", token, reason });
@@ -199,9 +206,11 @@ async function checkToken(): Promise<void> {
   }
 }
 
-/** Whether this tab, which is logged out, can take another tab's login without losing anything. */
+/** Whether this tab, which is logged out, can take another tab's login without losing anything or changing its user. */
 function acceptsLogin(offered: Session): boolean {
   if (hasUnsavedChanges()) return false; // such as an unwrapped secret, which is shown only once
+  const owner: Owner | null = JSON.parse(sessionStorage.getItem(OWNER_KEY) ?? "null");
+  if (owner && owner.lastLogout === offered.lastLogout && owner.user !== ownerOf(offered).user) return false;
   return !keptDraft.value || offered.user === keptDraft.value.user;
 }
 

@@ -68,7 +68,7 @@ let shownUrl = location.href;
 export const hasUnsavedChanges = (): boolean => unsavedForms > 0;
 
 export function confirmLeaving(): boolean {
-  return unsavedForms === 0 || window.confirm("Leave this page and discard your unsaved changes?");
+  return unsavedForms === 0 || window.confirm("Leave this page and discard your unsaved changes or results?");
 }
 
 /** Ask before the user leaves the page while `unsaved` is true. `navigate` itself never asks. */

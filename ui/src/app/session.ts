@@ -11,6 +11,8 @@ export interface Session {
   displayName: string;
   /** Identifies the user across logins: the entity ID or, without an entity, the token's accessor. */
   user?: string;
+  /** A random ID, which tells logins apart if their user is unknown. */
+  loginId?: string;
   /** The namespace of the login. */
   namespace: string;
   /** Whether the UI obtained the token by logging in. A token that the user pasted is never renewed or revoked. */

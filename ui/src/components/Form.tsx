@@ -2,6 +2,7 @@ import { Search } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
 import { messageOf } from "../api/client";
+import { useUnsavedWarning } from "../app/router";
 import { Button } from "./Button";
 import { Alert } from "./Display";
 import { Icon } from "./Icon";
@@ -13,14 +14,26 @@ interface FormProps {
   onCancel?: () => void;
   danger?: boolean;
   disabled?: boolean;
+  /** Whether the response cannot be requested again. Leaving the page then asks while the form is busy. */
+  respondsOnce?: boolean;
   /** Further buttons. */
   actions?: ComponentChildren;
   children?: ComponentChildren;
 }
 
-export function Form({ onSubmit, submitLabel, onCancel, danger, disabled, actions, children }: FormProps) {
+export function Form({
+  onSubmit,
+  submitLabel,
+  onCancel,
+  danger,
+  disabled,
+  respondsOnce,
+  actions,
+  children,
+}: FormProps) {
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState("");
+  useUnsavedWarning(busy && Boolean(respondsOnce));
   const submit = async (event: Event) => {
     event.preventDefault();
     event.stopPropagation();

@@ -11,10 +11,11 @@ import { EntryPage } from "./EntryPage";
 
 interface Keys {
   keys: string[];
-  root_token: string;
+  root_token?: string;
+  verification_nonce?: string;
 }
 
-/** The result of initializing, until the user confirms having saved it. It exists only in memory. */
+/** New unseal keys, until the user confirms having saved them. They exist only in memory. */
 export const newKeys = new Store<Keys | null>(null);
 
 export function Initialize({ status }: { status: SealStatus }) {
@@ -34,7 +35,7 @@ export function Initialize({ status }: { status: SealStatus }) {
           {status.next_step}
         </Alert>
       )}
-      <Form onSubmit={initialize} submitLabel="Initialize">
+      <Form respondsOnce onSubmit={initialize} submitLabel="Initialize">
         <TextField
           label="Key shares"
           type="number"
@@ -85,17 +86,23 @@ export function SaveKeys({ keys }: { keys: Keys }) {
     <EntryPage title="Save the keys" wide>
       <Alert tone="warning" title="These keys are shown only once">
         Give each share to a different person. Without enough shares, nobody can recover the data.
+        {keys.verification_nonce && " They take effect after they are verified on the Rekey page."}
       </Alert>
       <div class="key-list">
         <Details
           items={[
             ...keys.keys.map((key, index) => keyItem(`Share ${index + 1}`, key)),
-            keyItem("Root token", keys.root_token),
+            ...(keys.root_token ? [keyItem("Root token", keys.root_token)] : []),
+            ["Verification nonce", keys.verification_nonce || undefined],
           ]}
         />
       </div>
       <Form onSubmit={finish} submitLabel="Continue" disabled={!saved}>
-        <Checkbox label="I have saved the shares and the root token" value={saved} onChange={setSaved} />
+        <Checkbox
+          label={`I have saved the shares${keys.root_token ? " and the root token" : ""}`}
+          value={saved}
+          onChange={setSaved}
+        />
       </Form>
     </EntryPage>
   );

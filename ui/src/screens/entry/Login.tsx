@@ -70,7 +70,7 @@ export function Login({ onLogin, application, children }: LoginProps) {
       .finally(() => setReturning(false));
   }, []);
   const reason = useStore(logoutReason);
-  const hasDraft = Boolean(useStore(keptDraft));
+  const draft = useStore(keptDraft);
 
   if (requirement)
     return <Mfa requirement={requirement} onResponse={accept} onCancel={() => setRequirement(undefined)} />;
@@ -79,13 +79,13 @@ export function Login({ onLogin, application, children }: LoginProps) {
       {children}
       <ServiceBanner />
       {reason && <Alert>{reason}</Alert>}
-      {hasDraft && (
-        <Alert tone="warning" title="This tab holds an unsaved draft">
-          Log in as the same user to continue editing. A new token without an entity counts as another user. An OIDC
-          login opens another tab; return here afterwards.
+      {draft && (
+        <Alert tone="warning" title={`This tab holds an unsaved ${draft.noun}`}>
+          Log in as the same user to restore it. A new token without an entity counts as another user. An OIDC login
+          opens another tab; return here afterwards.
           <div class="row">
             <Button small onClick={discardDraft}>
-              Discard the draft
+              Discard the {draft.noun}
             </Button>
           </div>
         </Alert>

@@ -1,9 +1,11 @@
 /** The form that sends one request. Nothing is sent before the user submits it. */
 import { useState } from "preact/hooks";
 import { api, FileBody, request } from "../../api/client";
+import { useUnsavedWarning } from "../../app/router";
 import { Button, CodeBlock, ConfirmDialog, Form } from "../../components";
 import { download } from "../../lib/download";
 import { displayJson, isJsonObject, type JsonObject } from "../../lib/json";
+import { newKeys } from "../entry/Initialize";
 import { Control, Fields } from "./Fields";
 import { checkNames, type Endpoint, type Field, fillPath, type Operation } from "./model";
 import type { Saved } from "./ObjectForm";
@@ -25,8 +27,18 @@ type Outcome = { response: Saved } | { file: Blob; text?: string };
 /** Some paths, such as sys/rekey/update in Vault mode, return their data without an envelope. */
 const withEnvelope = (body: Saved | JsonObject) => ("data" in body ? body : { data: body }) as Saved;
 
+/** New unseal keys may already be in effect, so they must outlive the form and the session. */
+function keepUnsealKeys({ data }: Saved): void {
+  if (!data?.complete || !Array.isArray(data.keys_base64) || !data.keys_base64.length) return;
+  newKeys.set({ keys: data.keys_base64.map(String), verification_nonce: String(data.verification_nonce ?? "") });
+}
+
 async function run(path: string, { verb, needsToken }: Operation, values: JsonObject): Promise<Outcome> {
-  if (verb === "write" || verb === "patch") return { response: await request(METHODS[verb], path, { body: values }) };
+  if (verb === "write" || verb === "patch") {
+    const response: Saved = await request(METHODS[verb], path, { body: values });
+    if (path.startsWith("sys/")) keepUnsealKeys(withEnvelope(response));
+    return { response };
+  }
   const query = Object.fromEntries(
     Object.entries(values).map(([name, value]) => [name, Array.isArray(value) ? value.join(",") : displayJson(value)]),
   );
@@ -55,6 +67,9 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
   const [outcome, setOutcome] = useState<Outcome>();
   const [fileName, setFileName] = useState("");
   const [confirming, setConfirming] = useState(false);
+  const [pending, setPending] = useState(false);
+  const repeatable = operation.verb === "read" || operation.verb === "list";
+  useUnsavedWarning(pending && !repeatable);
   const path = fillPath(mount, endpoint, captures);
   const fields = operation.freeForm ? [...operation.fields, OTHER_PARAMETERS] : operation.fields;
 
@@ -62,7 +77,13 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
     setOutcome(undefined);
     const { other_parameters, ...values } = changedValues(fields, edits);
     setFileName(String(values.common_name ?? captures.at(-1) ?? ""));
-    setOutcome(await run(path, operation, { ...(isJsonObject(other_parameters) ? other_parameters : {}), ...values }));
+    const parameters = { ...(isJsonObject(other_parameters) ? other_parameters : {}), ...values };
+    setPending(true);
+    try {
+      setOutcome(await run(path, operation, parameters));
+    } finally {
+      setPending(false);
+    }
     onDone?.();
   };
   const submit = () => {
@@ -105,7 +126,12 @@ export function OperationForm({ mount, endpoint, operation, fixed = [], submitLa
       )}
       {outcome &&
         ("response" in outcome ? (
-          <Result response={withEnvelope(outcome.response)} fields={operation.response} fileName={fileName} />
+          <Result
+            response={withEnvelope(outcome.response)}
+            fields={operation.response}
+            fileName={fileName}
+            repeatable={repeatable}
+          />
         ) : (
           <section class="stack" aria-label="Result">
             {outcome.text && <CodeBlock text={outcome.text} label="response" />}

@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Envelope } from "../../api/client";
 import { Link } from "../../app/router";
+import { ShownOnce } from "../../app/ShownOnce";
 import { Alert, Checkbox, CodeBlock, CopyButton, Details, MaskedValue, PolicyLinks, Time } from "../../components";
 import { formatDuration } from "../../lib/format";
 import { displayJson, type Json, type JsonObject } from "../../lib/json";
@@ -33,13 +34,18 @@ const AUTH_FIELDS: ResponseFields = new Map([
   ["mfa_requirement", { title: "MFA requirement" }],
 ]);
 
+function isMasked(value: Json, schema: Schema = {}): boolean {
+  if (isEmptyValue(value) || typeof value === "boolean") return false;
+  // A certificate or CSR in the format pem_bundle includes its key.
+  return !schema["x-holdfast-public"] || displayJson(value).includes("PRIVATE KEY-----");
+}
+
 /** Only one line of plain text is returned as a string. */
 function renderValue(label: string, value: Json, schema: Schema = {}): ComponentChildren {
   const { "x-holdfast-format": format, "x-holdfast-reference": reference } = schema;
   if (isEmptyValue(value)) return null;
   if (typeof value === "boolean") return <span>{value ? "Yes" : "No"}</span>;
-  // A certificate or CSR in the format pem_bundle includes its key.
-  if (!schema["x-holdfast-public"] || displayJson(value).includes("PRIVATE KEY-----")) {
+  if (isMasked(value, schema)) {
     return <MaskedValue value={displayJson(value)} label={label} />;
   }
   if (format === "time" || format === "unix-time") return <Time absolute value={value as string | number} />;
@@ -106,10 +112,12 @@ interface ResultProps {
   fields?: ResponseFields;
   /** The name of downloaded files, without a suffix. */
   fileName?: string;
+  /** Whether reading again returns the same values or equivalent credentials. */
+  repeatable?: boolean;
 }
 
 /** The result of an operation, which may contain credentials. */
-export function Result({ response, fields, fileName }: ResultProps) {
+export function Result({ response, fields, fileName, repeatable }: ResultProps) {
   const { data, auth, warnings, lease_id, lease_duration = 0 } = response;
   const items = [...itemsOf(auth ?? {}, AUTH_FIELDS), ...itemsOf(data ?? {}, fields)]
     .filter(hasValue)
@@ -128,7 +136,7 @@ export function Result({ response, fields, fileName }: ResultProps) {
       ["Expires in", formatDuration(lease_duration)],
     );
   }
-  return (
+  const result = (
     <section ref={scrollIntoView} class="stack" aria-label="Result">
       <Alert tone="success">The request succeeded.</Alert>
       {warnings?.map((warning) => (
@@ -140,4 +148,6 @@ export function Result({ response, fields, fileName }: ResultProps) {
       {items.length > 0 && <Details items={items} />}
     </section>
   );
+  const hasSecret = auth || Object.entries(data ?? {}).some(([name, value]) => isMasked(value, fields?.get(name)));
+  return hasSecret && !repeatable ? <ShownOnce>{result}</ShownOnce> : result;
 }

@@ -1,7 +1,8 @@
 /** Sharing by response wrapping: a token that reveals a secret once. The token is never part of a link. */
 import { useState } from "preact/hooks";
 import { api, type Envelope, request, type WrapInfo } from "../../api/client";
-import { href, useUnsavedWarning } from "../../app/router";
+import { href } from "../../app/router";
+import { ShownOnce } from "../../app/ShownOnce";
 import { useSession } from "../../app/session";
 import {
   Alert,
@@ -48,7 +49,7 @@ async function wrap(method: string, path: string, ttl: string, options: object):
 function WrappingToken({ info }: { info: WrapInfo }) {
   const address = location.origin + href("/share/unwrap");
   return (
-    <>
+    <ShownOnce>
       <Alert tone="success">Send this token to the recipient. It works once, and needs no account.</Alert>
       <div class="key-list">
         <Details
@@ -65,7 +66,7 @@ function WrappingToken({ info }: { info: WrapInfo }) {
           ]}
         />
       </div>
-    </>
+    </ShownOnce>
   );
 }
 
@@ -138,7 +139,6 @@ export function Unwrap() {
   const [token, setToken] = useState("");
   const [lookup, setLookup] = useState<Lookup>();
   const [values, setValues] = useState<JsonObject>();
-  useUnsavedWarning(Boolean(values));
   const check = async () =>
     setLookup(await api.write<Lookup>("sys/wrapping/lookup", { token: token.trim() }, { token: "" }));
   const unwrap = async (found: Lookup) => {
@@ -154,14 +154,19 @@ export function Unwrap() {
     <Page title={loggedIn ? "Share" : "Open a shared secret"} description="A wrapping token reveals its contents once.">
       {loggedIn && <Tabs tabs={TABS} current="Open a shared secret" />}
       {values ? (
-        <>
+        <ShownOnce>
           <Alert tone="warning">The token is now used up. Copy what you need before you leave this page.</Alert>
           <Values title="Shared values" keys={Object.keys(values)} load={async () => values} />
-        </>
+        </ShownOnce>
       ) : (
         <Card>
           {lookup ? (
-            <Form onSubmit={() => unwrap(lookup)} submitLabel="Unwrap" onCancel={() => setLookup(undefined)}>
+            <Form
+              respondsOnce
+              onSubmit={() => unwrap(lookup)}
+              submitLabel="Unwrap"
+              onCancel={() => setLookup(undefined)}
+            >
               <p>Check that the token comes from the path that you expect. Unwrapping uses it up.</p>
               <Details
                 items={[

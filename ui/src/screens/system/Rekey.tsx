@@ -178,7 +178,7 @@ function Progress({ status, onStep }: { status: Status; onStep: (step?: Step) =>
           ["Root key", status.rotate_root_key ? "Replaced" : "Unchanged"],
         ]}
       />
-      <Form onSubmit={submit} submitLabel="Submit share">
+      <Form respondsOnce onSubmit={submit} submitLabel="Submit share">
         <TextField
           required
           type="password"
