@@ -130,8 +130,5 @@ remembers_token_expiry = _from(FeatureLevel.V0_7)
 reads_obligations = _from(FeatureLevel.V0_7)
 """Members find pending removals in the core's format, and keep a removed mount's storage until they are done."""
 
-separates_local_aliases = _from(FeatureLevel.V0_7)
-"""Members keep the site of an alias in a local auth mount, and find the alias by it."""
-
 stores_omission_of_unset_fields = _from(FeatureLevel.V0_7)
 """Members keep `omits_unset` in the setting of Vault mode."""

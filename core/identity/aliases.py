@@ -8,14 +8,13 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount, store_of
+from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount
 from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID
-from holdfast.core.plugin.replicas import is_served_elsewhere
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 _FIELDS: Mapping[str, Field] = {
@@ -27,11 +26,6 @@ _FIELDS: Mapping[str, Field] = {
     "entity_id": Text("Deprecated name for canonical_id.", deprecated="canonical_id", refers_to=ENTITY_ID),
     "custom_metadata": fields.IdentityMetadata("Custom metadata of the alias, as string key-value pairs."),
 }
-
-_SHARED = (
-    "the mount is local, but this alias applies in every cluster that has no alias of its own with this name: if the"
-    " name can belong to different users, delete the alias, and let a login create one for its cluster"
-)
 
 
 def alias_paths() -> Sequence[PathSpec]:
@@ -103,8 +97,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     changes: dict[str, Any] = {"updated": ctx.now}
     if name:
         changes["name"] = name
-    if accessor not in ("", alias.mount_accessor):
-        changes |= {"mount_accessor": accessor, "site": msgspec.UNSET}
+    if existing is None or accessor not in ("", alias.mount_accessor):
+        changes |= {"mount_accessor": accessor, "site": entities.site.id if entities.site else msgspec.UNSET}
     if existing is None:
         changes["custom_metadata_written"] = True
     if ctx.data["custom_metadata"] not in (None, alias.custom_metadata):
@@ -120,14 +114,17 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
         return Response()
     entity = await _put(ctx, entities, owner, alias, canonical_id)
-    is_shared = entities.site and not alias.site and await is_served_elsewhere(view)
-    return Response(data={"id": alias.id, "canonical_id": entity.id}, warnings=(_SHARED,) if is_shared else ())
+    if entities.site is not None:
+        await entities.site.record(alias)
+    return Response(data={"id": alias.id, "canonical_id": entity.id})
 
 
 async def _check_name_is_free(ctx: HandlerContext, view: StorageView, alias: Alias) -> None:
-    """Raise AlreadyExists if a site's own alias would hide a shared one. The index keeps those apart."""
-    site = alias.site or (await directory_for_mount(ctx, view, alias.mount_accessor)).site
-    if site and await Directory(store_of(view), site).entity_of_alias(alias.mount_accessor, alias.name) is not None:
+    """Raise AlreadyExists if an own and an inherited alias would have one name. The index keeps those apart."""
+    entities = await directory_for_mount(ctx, view, alias.mount_accessor)
+    site = entities.site
+    applies_here = site is not None and (alias.site == site.id or await site.has(alias))
+    if applies_here and await entities.entity_of_alias(alias.mount_accessor, alias.name) is not None:
         raise AlreadyExists(f"{ALIAS_TAKEN}: choose another name, or update the existing one")
 
 

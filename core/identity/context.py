@@ -80,7 +80,7 @@ def directory(view: StorageView) -> Directory:
 async def directory_for_mount(ctx: HandlerContext, view: StorageView, accessor: str) -> Directory:
     """Return the identity store as this cluster's logins to a mount see it."""
     for mount in (await mounts(view)).mounts.values():
-        if mount.local and mount.accessor == accessor and isinstance(view, View):
+        if mount.local_aliases and mount.accessor == accessor and isinstance(view, View):
             return Directory(store_of(view), await site_of(transaction_of(view), ctx.scope, mount))
     return directory(view)
 

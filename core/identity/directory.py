@@ -30,6 +30,7 @@ from typing import Literal, TypeVar
 from uuid import UUID
 
 from holdfast.core.identity.records import Alias, Entity, Group, decode, encode
+from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.names import Page, all_names, paced, scan, scan_sorted, select_names
@@ -53,10 +54,10 @@ GROUP_ALIAS_TAKEN = "combination of mount and group alias name is already in use
 class Directory:
     """Reads and writes identity records and their indexes. Groups are cached, so a traversal decodes each only once.
 
-    site: the site whose entity aliases are found by name, in preference to those that all clusters share.
+    site: the site whose entity aliases are found by name, besides those that all clusters share.
     """
 
-    def __init__(self, view: StorageView, site: str = "") -> None:
+    def __init__(self, view: StorageView, site: Site | None = None) -> None:
         self.site = site
         self._view = view
         self._groups: dict[str, Group | None] = {}
@@ -87,8 +88,19 @@ class Directory:
     async def entity_of_alias(self, accessor: str, name: str) -> Entity | None:
         """Return the entity that has this alias on a mount, or None. Both records are cached, since logins repeat."""
         path = _alias_path("alias-of", accessor, name)
-        id_ = await self._view.parsed(f"{path}.{self.site}", _id) if self.site else None
-        id_ = id_ or await self._view.parsed(path, _id)
+        if self.site is None:
+            return await self._indexed_entity(path, accessor, name)
+        for origin in await self.site.list_origins():
+            entity = await self._indexed_entity(f"{path}.{origin}", accessor, name)
+            for alias in entity.aliases if entity else ():
+                if alias.mount_accessor == accessor and await self.site.has(alias):
+                    return entity
+        # An interrupted write or a restore can leave a secondary's own alias unrecorded.
+        own = await self._indexed_entity(f"{path}.{self.site.id}", accessor, name)
+        return own or await self._indexed_entity(path, accessor, name)
+
+    async def _indexed_entity(self, path: str, accessor: str, name: str) -> Entity | None:
+        id_ = await self._view.parsed(path, _id)
         entity = None if id_ is None else _require(await self._view.parsed(f"entity/{id_}", _entity), id_)
         return entity and _verified(entity, any(_alias_key(alias) == (accessor, name) for alias in entity.aliases))
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, directory, drop_later
+from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount, drop_later
 from holdfast.core.identity.directory import GROUP_ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.membership import leave_all, set_member_groups, with_groups
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
@@ -276,6 +276,12 @@ async def _write_alias(ctx: HandlerContext, view: StorageView) -> Response:
     name, accessor = ctx.data["name"], ctx.data["mount_accessor"]
     if not id_ and not (name and accessor):
         raise InvalidArgument("name and mount_accessor are required", field="mount_accessor" if name else "name")
+    if (await directory_for_mount(ctx, view, accessor)).site is not None:
+        raise InvalidArgument(
+            "a group alias applies in every cluster, but this is a local mount with local_aliases: add the entities to"
+            " an internal group, or assign the policies in the auth method",
+            field="mount_accessor",
+        )
     owner = await groups.group_of_alias_id(id_) if id_ else await groups.group_of_alias(accessor, name)
     if id_ and owner is None:
         raise NotFound("no group alias has this id: omit id to create an alias")

@@ -16,12 +16,12 @@ import msgspec
 
 from holdfast.core.identity import fields
 from holdfast.core.identity.context import directory, mounts, store_of
-from holdfast.core.identity.directory import Directory, is_id
+from holdfast.core.identity.directory import is_id
 from holdfast.core.identity.mfa import factors
 from holdfast.core.identity.mfa.methods import METHOD_FIELDS, method_from_parameters
 from holdfast.core.identity.mfa.settings import SETTINGS_NAME, Enforcement, Settings
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
-from holdfast.core.identity.sites import site_of, store_site_if_used
+from holdfast.core.identity.sites import site_of
 from holdfast.core.plugin import (
     Boolean,
     Field,
@@ -156,13 +156,14 @@ async def _import_entities(ctx: HandlerContext, view: StorageView) -> Response:
     async for item in paced(ctx.data["entities"]):
         stored = {name: value for name, value in item.items() if name not in ("aliases", "totp_secrets")}
         stored |= fields.policy_attributes(item["policies"])
-        aliases = [
-            Alias(**alias, site=sites.get(alias["mount_accessor"]) or msgspec.UNSET) for alias in item["aliases"]
-        ]
+        aliases = []
+        for attributes in item["aliases"]:
+            site = sites.get(attributes["mount_accessor"])
+            aliases.append(Alias(**attributes, site=site.id if site else msgspec.UNSET))
+            if site is not None:
+                await site.record(aliases[-1])
         entity = Entity(**stored, aliases=tuple(aliases))
         await entities.put_entity(entity, await entities.entity(entity.id))
-        for site in {alias.site for alias in aliases if alias.site}:
-            await store_site_if_used(txn, ctx.scope, Directory(store_of(view), site), entity.id)
         for alias in entity.aliases if ctx.data["ignore_case"] else ():
             entities.ignore_case_of("entity", alias)
         for secret in item["totp_secrets"]:

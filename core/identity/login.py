@@ -11,6 +11,7 @@ import structlog
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import Alias, Entity, GroupType
+from holdfast.core.identity.sites import Site
 from holdfast.core.plugin import Login, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 
@@ -34,7 +35,7 @@ async def entity_of_login(
     groups: Sequence[str] = (),
     other_names: Sequence[str] = (),
     custom_metadata: Mapping[str, str] | None = None,
-    site: str = "",
+    site: Site | None = None,
 ) -> str:
     """Return the ID of a login's entity, creating the entity if the alias is new. Writes only what has changed.
 
@@ -66,7 +67,7 @@ async def entity_of_login(
             updated=now,
             metadata=dict(metadata),
             custom_metadata=dict(custom_metadata or {}),
-            site=site or msgspec.UNSET,
+            site=site.id if site else msgspec.UNSET,
         )
         entity = Entity(id=id_, name=default_name("entity", id_), created=now, updated=now, aliases=(alias,))
     else:
@@ -74,10 +75,12 @@ async def entity_of_login(
     entity = await _with_external_groups(directory, entity, mount_accessor, groups)
     if entity != existing:
         await directory.put_entity(entity, existing)
+    if site is not None:
+        await site.record(next(alias for alias in entity.aliases if alias.mount_accessor == mount_accessor))
     return entity.id
 
 
-async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login, site: str = "") -> Login:
+async def with_stored_spelling(view: StorageView, mount_accessor: str, login: Login, site: Site | None = None) -> Login:
     """Return the login with its names spelled as they are already stored, where letter case does not matter.
 
     It does not for the alias name of a case-insensitive auth method, or for any alias that was imported from Vault.

@@ -85,8 +85,8 @@ def _choose_alias(candidates: Sequence[Alias], keep: Sequence[str], *, force: bo
     if len({(alias.name, alias.site) for alias in candidates}) > len({alias.name for alias in candidates}):
         raise FailedPrecondition(
             "the entities have the same alias of a local auth mount in different clusters, and keeping only one could"
-            " give the user a new, unrestricted entity in the other cluster: delete these aliases, create the alias on"
-            " the entity to merge into, which makes it apply in every cluster, and merge again",
+            " give the user a new, unrestricted entity in the other cluster: keep both entities, and add them to"
+            " a group that has their common policies",
             details={"conflicting_alias_ids": ",".join(alias.id for alias in candidates)},
         )
     kept = [alias for alias in candidates if alias.id in keep]

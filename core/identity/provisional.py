@@ -13,6 +13,7 @@ import msgspec
 from holdfast.core.identity.context import IDENTITY_NAME, identity_prefix
 from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.records import MERGED_MAX, Entity
+from holdfast.core.identity.sites import Site
 from holdfast.core.mounts.scope import Scope
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction
@@ -30,7 +31,7 @@ async def find_entity(txn: Transaction, scope: Scope, entity_id: str) -> Entity 
 
 
 async def is_unknown(
-    txn: Transaction, scope: Scope, accessor: str, names: Sequence[str], groups: Sequence[str], site: str = ""
+    txn: Transaction, scope: Scope, accessor: str, names: Sequence[str], groups: Sequence[str], site: Site | None = None
 ) -> bool:
     """Return whether a secondary may create a local entity for a login while its primary is unreachable.
 
@@ -59,7 +60,7 @@ async def publish(txn: Transaction, scope: Scope, *, limit: int) -> None:
             continue
         local.drop_entity(entity)
         [alias] = entity.aliases
-        shared = Directory(txn.view(identity_prefix(scope)), alias.site or "")
+        shared = Directory(txn.view(identity_prefix(scope)), Site(txn, scope, alias.site) if alias.site else None)
         if await shared.moved(entity_id) is not None:  # an earlier attempt reached the primary
             continue
         owner = await shared.entity_of_alias(alias.mount_accessor, alias.name)

@@ -52,7 +52,7 @@ class Alias(msgspec.Struct, frozen=True, kw_only=True):
     custom_metadata_written: bool = False
     """Whether a client created the alias or changed `custom_metadata`. Otherwise Vault mode returns null for none."""
     site: str | msgspec.UnsetType = msgspec.UNSET
-    """Set if a login or an import created the alias in a local mount. It matches only in that site (`sites.py`)."""
+    """The ID of the cluster that created the alias, if its mount has `local_aliases` (`sites.py`)."""
 
     def __repr__(self) -> str:
         return f"<Alias {self.id}>"

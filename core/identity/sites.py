@@ -1,43 +1,55 @@
-"""Tells apart the users of a local auth mount in different clusters.
+"""Tells apart the users that an auth mount with `local_aliases` has in different clusters.
 
-A *site* is a cluster and its DR secondaries, which have the same local mounts. Its ID is that of the cluster that first
-used it, so concurrent and repeated logins agree on it. It is then stored as local data, which a failover preserves.
+An alias matches in the cluster that created it, its *site*. That cluster also records the alias in its local data, next
+to the users. A cluster with a copy of that data, such as a DR secondary, thus inherits the aliases up to the copy.
+
+cluster/<site>             the local data has aliases of this site
+alias/<site>/<alias ID>    one of them
 """
 
 from __future__ import annotations
 
 from holdfast.cluster.seal.records import decode_config
-from holdfast.core.identity.directory import Directory
+from holdfast.core.identity.records import Alias
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount
-from holdfast.storage import compatibility
 from holdfast.storage.feature_level import SEAL_KEY
 from holdfast.storage.transaction import Transaction
 
-_NAME = "identity-site"
+
+class Site:
+    """A cluster's record of its aliases in a namespace.
+
+    Reads are unchecked: concurrent requests store the same values, and on a secondary, a conflict would fail a request
+    after the primary's commit.
+    """
+
+    def __init__(self, txn: Transaction, scope: Scope, cluster_id: str) -> None:
+        self.id = cluster_id
+        self._txn = txn
+        self._view = txn.view(scope.local("identity-site"))
+
+    async def list_origins(self) -> list[str]:
+        """Return the sites whose aliases may match here, this one first."""
+        with self._view.listings(checked=False):
+            recorded = await self._txn.unchecked(self._view.list("cluster"))
+        return list(dict.fromkeys((self.id, *recorded)))
+
+    async def has(self, alias: Alias) -> bool:
+        """Return whether the local data records an alias."""
+        return await self._txn.unchecked(self._view.get(f"alias/{alias.site}/{alias.id}")) is not None
+
+    async def record(self, alias: Alias) -> None:
+        """Record an alias if this cluster created it. Writes only the first time."""
+        if alias.site == self.id and not await self.has(alias):
+            self._view.put(f"cluster/{self.id}", b"1")
+            self._view.put(f"alias/{self.id}/{alias.id}", b"1")
 
 
-async def site_of(txn: Transaction, scope: Scope, mount: Mount) -> str:
-    """Return the site of the aliases that logins to a mount create here, or "" if all clusters share them."""
-    if not mount.local or not compatibility.separates_local_aliases(await txn.feature_level()):
-        return ""
-    if site := await stored_site(txn, scope):
-        return site
+async def site_of(txn: Transaction, scope: Scope, mount: Mount) -> Site | None:
+    """Return this cluster's site, or None if all clusters share the mount's aliases."""
+    if not mount.local_aliases:
+        return None
     seal = await txn.get_in_clear(SEAL_KEY)
     assert seal is not None, "it holds the feature level"
-    return decode_config(seal).cluster_id
-
-
-async def stored_site(txn: Transaction, scope: Scope) -> str:
-    """Return this site's ID, or "" if no login in the namespace has used it."""
-    # Concurrent logins store the same value. On a secondary, a conflict would fail one after the primary's commit.
-    return (await txn.unchecked(txn.get(scope.local(_NAME))) or b"").decode(errors="replace")
-
-
-async def store_site_if_used(txn: Transaction, scope: Scope, directory: Directory, entity_id: str) -> None:
-    """Store the directory's site once an entity has an alias of it. Other logins need no write."""
-    if await stored_site(txn, scope):
-        return
-    entity = await directory.entity(entity_id)
-    if entity is not None and any(alias.site == directory.site for alias in entity.aliases):
-        txn.put(scope.local(_NAME), directory.site.encode())
+    return Site(txn, scope, decode_config(seal).cluster_id)

@@ -7,9 +7,8 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.identity import cached_policies_of, entity_of_login, identity_prefix, provisional
-from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.logins import LoginOrigin
-from holdfast.core.identity.sites import site_of, store_site_if_used
+from holdfast.core.identity.sites import site_of
 from holdfast.core.mounts.table import AUTH_PREFIX, Mount
 from holdfast.core.plugin import Login, TokenType
 from holdfast.core.plugin.forms import contained
@@ -70,8 +69,6 @@ async def resolve_entity(
         custom_metadata=login.alias_custom_metadata,
         site=site,
     )
-    if site:
-        await store_site_if_used(txn, at.scope, Directory(identity, site), entity_id)
     return entity_id, await cached_policies_of(txn, at.scope, entity_id)
 
 

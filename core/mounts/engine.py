@@ -114,6 +114,10 @@ _WRITE: Mapping[str, Field] = {
     "local": Boolean(
         "Make the mount local: its data is not replicated, and each cluster has its own.", null_value=None
     ),
+    "local_aliases": Boolean(
+        "Give each cluster its own entity aliases. For local auth methods only. Cannot be changed later.",
+        null_value=None,
+    ),
     **{name: Boolean(mount_tuning.NO_EFFECT, null_value=None) for name in _FLAGS},
     "config": Object(
         "Initial tuning settings of the mount.", members={**mount_tuning.CONFIG, **_PLUGIN_VERSION}, null_value=None
@@ -253,6 +257,7 @@ class MountsEngine:
         return [PathSpec(f"{kind}/{{path...}}", {Operation.UPDATE: spec}) for kind in ("mounts", "auth")]
 
     async def _import(self, ctx: HandlerContext, view: StorageView) -> Response:
+        await _check_local_aliases(ctx, view)
         path, settings = _parse_target(ctx)
         if settings:
             raise InvalidArgument('a mount path must not end in "tune"', field="path")
@@ -278,6 +283,7 @@ class MountsEngine:
         return Response()
 
     async def _write(self, ctx: HandlerContext, view: StorageView) -> Response:
+        await _check_local_aliases(ctx, view)
         path, settings = _parse_target(ctx)
         await check_no_namespace(view, path)
         table = await mount_table_in(view)
@@ -419,6 +425,7 @@ class MountsEngine:
             implied_version=ctx.data["type"] == "kv" and data["options"] != ctx.data["options"],
             null_options=ctx.like_vault and isinstance(ctx.data["options"], NullMap),
             plugin=plugin,
+            local_aliases=bool(ctx.data["local_aliases"]),
             alias="" if written_type == type_ else written_type,
             **{name: bool(ctx.data[name]) for name in _FLAGS},
         )
@@ -430,6 +437,10 @@ class MountsEngine:
     def _tune(self, ctx: HandlerContext, mount: Mount) -> Mount:
         if ctx.data["local"] is not None:
             raise InvalidArgument("local cannot be changed after a mount is enabled: enable a new mount", field="local")
+        if ctx.data["local_aliases"] not in (None, mount.local_aliases):
+            raise InvalidArgument(
+                "local_aliases cannot be changed after a mount is enabled: enable a new mount", field="local_aliases"
+            )
         type_ = "" if mount.plugin is not None and ctx.data["type"] == mount.plugin.name else ctx.data["type"]
         if type_ and mount.type not in (type_, ALIASES.get((mount.kind, type_))):
             raise InvalidArgument("the type of a mount cannot be changed: enable a new mount", field="type")
@@ -470,6 +481,18 @@ class MountsEngine:
         elif effective.keys() - {"version"}:
             raise InvalidArgument("the engine takes no options", field="options")
         return options
+
+
+async def _check_local_aliases(ctx: HandlerContext, view: StorageView) -> None:
+    if not ctx.data["local_aliases"]:
+        return
+    (await view.feature_level()).require(FeatureLevel.V0_7, "local_aliases")
+    path, settings = _parse_target(ctx)
+    if not settings and not (_kind(path) is Kind.AUTH and ctx.data["local"]):
+        raise InvalidArgument(
+            "local_aliases is for local auth methods only: remove it, or enable an auth method with local=true",
+            field="local_aliases",
+        )
 
 
 def _enables_versioning(before: Mount, after: Mount) -> bool:
@@ -724,6 +747,8 @@ def describe_mount(mount: Mount, *, vault_api: bool, vault_mode: bool = False) -
         "created_time": mount.created,
         "local": mount.local,
     }
+    if mount.local_aliases:
+        entry["local_aliases"] = True
     flags = {name: getattr(mount, name) for name in _FLAGS}
     if not vault_api:
         return entry | {name: value for name, value in {**flags, "type_alias": mount.alias}.items() if value}

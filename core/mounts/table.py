@@ -144,6 +144,8 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Tells lease count quotas to look for leases under other paths. Releases up to 0.4.0 do not set or keep it."""
     former_paths: tuple[str, ...] = ()
     """Where a transit mount was before (`moved_keys.py`). Releases up to 0.4.0 do not set or keep it."""
+    local_aliases: bool = False
+    """Each cluster has its own entity aliases for this local auth mount. Requires feature level 6."""
 
     def records(self, scope: Scope) -> str:
         """Return the mount's storage prefix in its namespace."""

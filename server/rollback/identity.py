@@ -13,7 +13,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.mfa.factors import factor_path
 from holdfast.core.identity.mfa.settings import settings_of
 from holdfast.core.identity.records import Alias, Entity, Group, GroupType
-from holdfast.core.identity.sites import stored_site
+from holdfast.core.identity.sites import Site
 from holdfast.server.rollback.area import Area, find_differences, for_each
 from holdfast.server.rollback.kinds import MFA_ENFORCEMENTS, MFA_METHODS
 from holdfast.server.rollback.objects import Data, carry_object, read_optional
@@ -148,7 +148,8 @@ async def _carry_entity(area: Area, entity: Entity) -> None:
 async def _own_aliases(area: Area, entity: Entity) -> tuple[Alias, ...]:
     """Return the aliases by which logins in the snapshot's cluster find an entity. Vault gets only its local mounts."""
     txn = area.run.snapshot.transaction()
-    directory = Directory(txn.view(identity_prefix(area.scope)), await stored_site(txn, area.scope))
+    site = Site(txn, area.scope, "")  # only the aliases that the snapshot's local data records
+    directory = Directory(txn.view(identity_prefix(area.scope)), site)
     owners = [await directory.entity_of_alias(alias.mount_accessor, alias.name) for alias in entity.aliases]
     return tuple(alias for alias, owner in zip(entity.aliases, owners, strict=True) if owner == entity)
 

@@ -35,7 +35,7 @@ _REJECTIONS = (
 )
 """The errors that concern only the step. Any other error interrupts the import."""
 
-_OPT_INS = frozenset({"reauthenticate_on_renewal", "vault_matching", "vault_session_names"})
+_OPT_INS = frozenset({"local_aliases", "reauthenticate_on_renewal", "vault_matching", "vault_session_names"})
 """The parameters that make an object behave as in Vault. A cluster below feature level 6 gets it without them."""
 
 _Outcome = tuple[Step, Sequence[str], errors.HoldfastError | None]
@@ -139,11 +139,15 @@ class _Sender:
         try:
             return self._send(step)
         except (errors.FailedPrecondition, errors.InvalidArgument):  # 0.6.0 does not know the parameters
-            opt_ins = _OPT_INS.intersection(step.data) if step.kind.endswith((" role", "auth configuration")) else ()
+            has_opt_ins = step.kind.endswith((" role", "auth configuration", "mount"))
+            opt_ins = _OPT_INS.intersection(step.data) if has_opt_ins else ()
             if not opt_ins:
                 raise
         data = {name: value for name, value in step.data.items() if name not in opt_ins}
-        notes = [f"it differs from Vault's until you raise the feature level and set {name}=true" for name in opt_ins]
+        verb = "enable it again with" if step.kind == "mount" else "set"
+        notes = [
+            f"it differs from Vault's until you raise the feature level and {verb} {name}=true" for name in opt_ins
+        ]
         return [*self._send(replace(step, data=data)), *notes]
 
     def _record(self, outcomes: Iterable[_Outcome]) -> None:

@@ -32,6 +32,7 @@ _IDENTITY_IGNORED = (
 )
 """Bookkeeping, and second views of the memberships."""
 _MOUNT_IGNORED = (
+    "local_aliases",  # the import sets it, and Vault always behaves so
     "config",
     "running_plugin_version",
     "running_sha256",

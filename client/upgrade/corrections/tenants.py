@@ -18,20 +18,20 @@ def find_groups_without_alias(survey: Survey) -> Findings:
 
 
 def find_local_auth_mounts(survey: Survey) -> Findings:
-    """Find the auth methods that have separate users in each cluster."""
+    """Find the auth methods that have separate users in each cluster, but shared aliases."""
     for mount in survey.mounts():
-        if mount.type.startswith("auth/") and mount.entry.get("local"):
+        if mount.type.startswith("auth/") and mount.entry.get("local") and not mount.entry.get("local_aliases"):
             yield mount.path
 
 
 CORRECTIONS = (
     Correction(
         area="entities of local auth mounts",
-        change="From feature level 6, an alias that a login or an import creates has `local=true`. Logins and"
-        " lookups by name find it only in its cluster and DR secondaries",
-        action="Existing aliases [stay shared](../concepts/identity.md#local-auth-mounts): delete those whose name"
-        " belongs to different users. Create an alias in advance for a user who needs one entity in all clusters."
-        " Otherwise look up, restrict and disable the user's entity in each cluster",
+        change="At feature level 6, a snapshot import sets the option `local_aliases` on local auth mounts. In other"
+        " mounts, users with one name still share an entity across performance replicas",
+        action="If a name can belong to different users, replace the mount with one that has"
+        " [`local_aliases=true`](../concepts/identity.md#local-auth-mounts). Scripts must then look up and disable a"
+        " user's entity in each cluster",
         reason="security",
         check=find_local_auth_mounts,
     ),

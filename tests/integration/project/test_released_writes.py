@@ -31,6 +31,8 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("sys/restore-repair/apply", "adopt_keys"): {"adopt_keys": True},
     Parameter("sys/restore-repair/apply", "recover_as"): {"recover_as": "other"},
     Parameter("sys/restore-repair/apply", "retire_revived"): {"retire_revived": True},
+    Parameter("sys/auth/sample", "local_aliases"): {"local_aliases": True},
+    Parameter("sys/mounts/sample", "local_aliases"): {"local_aliases": True},
     Parameter("pki/key/sample", "enabled"): {"enabled": True},
     Parameter("pki/revoke", "reason"): {"reason": "superseded"},
     Parameter("pki/revoke-with-key", "reason"): {"reason": "superseded", "private_key": "unused"},

@@ -65,6 +65,8 @@ def _to_parameters(scope: Scope, mount: Mount) -> dict[str, Any]:
     if is_plugin:
         version, uuid = catalog.plugin_of(mount).version, mount.entry.get("backend_aware_uuid", "")
         data |= {"options": dict(mount.options), "plugin_version": version, "backend_uuid": uuid}
+    if mount.table == "auth" and data.get("local"):
+        data["local_aliases"] = True
     entry = Fields(mount.entry).copy("uuid", "accessor").ignore("config", *data, *_ENTRY_IRRELEVANT)
     return {**entry.finish(), **data, "config": _to_tuning(scope, mount)}
 

@@ -1,4 +1,4 @@
-"""Users of a local auth mount who have the same name in two clusters are different entities."""
+"""With `local_aliases`, users who have the same name in two clusters are different entities."""
 
 import asyncio
 from typing import Any
@@ -12,12 +12,12 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.background.deferred_writes import DeferredWrites
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, PermissionDenied
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 
 
-async def enable(cluster: CoreNode, *, local: bool = True) -> str:
-    await cluster.ask("update", "sys/auth/site", {"type": "approle", "local": local})
+async def enable(cluster: CoreNode, *, local_aliases: bool = True) -> str:
+    await cluster.ask("update", "sys/auth/site", {"type": "approle", "local": True, "local_aliases": local_aliases})
     return (await cluster.ask("read", "sys/auth"))["site/"]["accessor"]
 
 
@@ -27,16 +27,16 @@ async def log_in(cluster: CoreNode, name: str = "app") -> Any:
     return await cluster.auth("auth/site/login", {"role_id": name, "secret_id": secret_id}, token="")
 
 
-@pytest.mark.parametrize("local", [False, True])
+@pytest.mark.parametrize("local_aliases", [False, True])
 @virtual
-async def test_namesake_gets_an_entitys_policies_only_in_a_replicated_mount(local: bool) -> None:
+async def test_namesake_gets_an_entitys_policies_only_without_the_option(local_aliases: bool) -> None:
     async with primary_and_secondary() as (primary, secondary):
-        accessor = await enable(secondary, local=local)
+        accessor = await enable(secondary, local_aliases=local_aliases)
         first = await log_in(primary)
         await primary.ask("update", f"identity/entity/id/{first['entity_id']}", {"policies": "admin"})
         await secondary.catch_up(primary)
         second = await log_in(secondary)
-        assert ("admin" in second["policies"]) != local
+        assert ("admin" in second["policies"]) != local_aliases
         query = {"alias_name": "app", "alias_mount_accessor": accessor}
         for cluster, auth in ((primary, first), (secondary, second)):
             assert (await log_in(cluster))["entity_id"] == auth["entity_id"]
@@ -63,13 +63,14 @@ async def test_entity_from_an_outage_is_not_merged_into_its_namesake() -> None:
 
 
 @virtual
-async def test_alias_that_an_operator_creates_applies_in_every_cluster() -> None:
+async def test_alias_that_an_operator_creates_belongs_to_its_cluster() -> None:
     async with primary_and_secondary() as (primary, secondary):
-        alias = {"name": "app", "mount_accessor": await enable(secondary)}
-        response = await secondary.respond("update", "identity/entity-alias", alias)
-        assert "every cluster" in response.warnings[0]
-        for cluster in (primary, secondary):
-            assert (await log_in(cluster))["entity_id"] == response.data["canonical_id"]
+        accessor = await enable(secondary)
+        for name, own, other in (("ann", primary, secondary), ("bob", secondary, primary)):
+            alias = await own.ask("update", "identity/entity-alias", {"name": name, "mount_accessor": accessor})
+            await secondary.catch_up(primary)
+            assert (await log_in(other, name))["entity_id"] != alias["canonical_id"]
+            assert (await log_in(own, name))["entity_id"] == alias["canonical_id"]
 
 
 @virtual
@@ -108,37 +109,57 @@ async def test_first_logins_of_a_secondary_can_be_concurrent() -> None:
             assert (await log_in(secondary, name))["entity_id"] == auth["entity_id"]
 
 
-async def test_alias_has_no_site_while_a_member_may_run_an_earlier_release() -> None:
+async def test_option_needs_level_6() -> None:
     node = await CoreNode().bootstrap()
     await set_level(node, FeatureLevel.V0_6)
-    await enable(node)
-    entity = await node.ask("read", f"identity/entity/id/{(await log_in(node))['entity_id']}")
-    assert not entity["aliases"][0]["local"]
+    with pytest.raises(FailedPrecondition, match="feature level"):
+        await enable(node)
+
+
+@virtual
+async def test_requests_that_contradict_the_option_are_rejected() -> None:
+    async with clusters("A", keys=True) as (a,):
+        node = await ServedCluster(a).bootstrap()
+        for path, data in {
+            "identity/group-alias": {"name": "admins", "mount_accessor": await enable(node)},
+            "sys/auth/site/tune": {"local_aliases": False},
+            "sys/auth/other": {"type": "approle", "local_aliases": True},
+            "sys/mounts/other": {"type": "kv", "local": True, "local_aliases": True},
+        }.items():
+            with pytest.raises(InvalidArgument, match="local_aliases"):
+                await node.ask("update", path, data)
+        await node.ask("update", "sys/auth/site/tune", {"description": "tuned"})
+        assert (await node.ask("read", "sys/auth"))["site/"]["local_aliases"]
 
 
 @virtual
 async def test_merge_cannot_detach_a_user_from_the_entity_in_one_cluster() -> None:
     async with primary_and_secondary() as (primary, secondary):
-        alias = {"name": "app", "mount_accessor": await enable(secondary)}
+        await enable(secondary)
         target, source = [(await log_in(cluster))["entity_id"] for cluster in (primary, secondary)]
         merge = {"to_entity_id": target, "from_entity_ids": [source], "force": True}
-        with pytest.raises(FailedPrecondition, match="different clusters") as raised:
+        with pytest.raises(FailedPrecondition, match="different clusters"):
             await secondary.ask("update", "identity/entity/merge", merge)
-        for alias_id in raised.value.details["conflicting_alias_ids"].split(","):
-            await secondary.ask("delete", f"identity/entity-alias/id/{alias_id}")
-        await secondary.ask("update", "identity/entity-alias", alias | {"canonical_id": target})
-        await secondary.ask("update", "identity/entity/merge", merge)
-        for cluster in (primary, secondary):
-            assert (await log_in(cluster))["entity_id"] == target
 
 
 @virtual
-async def test_renaming_another_clusters_alias_cannot_hide_a_shared_one() -> None:
-    async with primary_and_secondary() as (primary, secondary):
-        await primary.ask("update", "identity/entity-alias", {"name": "ann", "mount_accessor": await enable(secondary)})
-        entity = await primary.ask("read", f"identity/entity/id/{(await log_in(secondary))['entity_id']}")
-        with pytest.raises(AlreadyExists):
-            await primary.ask("update", f"identity/entity-alias/id/{entity['aliases'][0]['id']}", {"name": "ann"})
+async def test_former_dr_secondary_shares_only_the_entities_of_copied_users() -> None:
+    async with clusters("A", "B", keys=True) as (a, b):
+        primary = await ServedCluster(a).bootstrap()
+        await enable(primary)
+        copied = await log_in(primary)
+        await b.follow(a)
+        await b.catch_up(a)
+        await (await a.leading()).transitions.revoke("B")
+        await b.follow(a, Mode.PERFORMANCE)
+        await b.catch_up(a)
+        secondary = ServedCluster(b)
+        secondary.token = primary.token
+        for name, first, second in (("ann", primary, secondary), ("bob", secondary, primary)):
+            new = await log_in(first, name)
+            await secondary.catch_up(primary)
+            assert (await log_in(second, name))["entity_id"] != new["entity_id"]
+            assert (await log_in(second))["entity_id"] == copied["entity_id"]
 
 
 @pytest.mark.parametrize("mode", list(Mode))
