@@ -28,6 +28,7 @@ from holdfast.core.outbound.destinations import Outcome, join_address
 from holdfast.core.plugin import (
     Boolean,
     Duration,
+    FeatureLevel,
     Field,
     HandlerContext,
     Integer,
@@ -46,7 +47,6 @@ from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams,
 from holdfast.core.plugin.inventory import Inventory
 from holdfast.core.plugin.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
-from holdfast.storage.feature_level import FeatureLevel
 
 ATTEMPTS = 2
 """The least number of times that an unanswered request is sent, because UDP datagrams can be lost."""
