@@ -210,8 +210,10 @@ def test_unwrapped_secret_survives_a_login_in_another_tab(ui: Ui, api: Api) -> N
 
 
 def enter_token(ui: Ui, token: str) -> None:
+    """Log in, and wait for the next screen, because the login page has similar fields and links."""
     ui.fill("Token", token)
     ui.click("Log in")
+    expect(ui.page.get_by_role("heading", name="Log in", exact=True)).to_be_hidden()
 
 
 def go_idle(ui: Ui) -> None:
