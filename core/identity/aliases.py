@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, directory, directory_for_mount
+from holdfast.core.identity.context import alias_mounts, delete_site_records, directory, directory_for_mount
 from holdfast.core.identity.directory import ALIAS_TAKEN, Directory, default_name, new_id
 from holdfast.core.identity.entities import persona_update
 from holdfast.core.identity.records import ALIASES_MAX, Alias, Entity
@@ -114,6 +114,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     if ctx.like_vault and is_unchanged and owner is not None and canonical_id in ("", owner.id):
         return Response()
     entity = await _put(ctx, entities, owner, alias, canonical_id)
+    if existing is not None and existing.site != alias.site:
+        await delete_site_records(ctx, view, [existing])
     if entities.site is not None:
         await entities.site.record(alias)
     return Response(data={"id": alias.id, "canonical_id": entity.id})
@@ -162,6 +164,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is not None:
         remaining = tuple(alias for alias in entity.aliases if alias.id != ctx.fields["id"])
         await entities.put_entity(msgspec.structs.replace(entity, aliases=remaining, updated=ctx.now), entity)
+        await delete_site_records(ctx, view, [_alias_by_id(entity, ctx.fields["id"])])
     return Response()
 
 

@@ -10,7 +10,8 @@ from contextlib import AbstractContextManager
 from typing import TypeVar
 
 from holdfast.core.identity.directory import Directory
-from holdfast.core.identity.sites import site_of
+from holdfast.core.identity.records import Alias
+from holdfast.core.identity.sites import Site, site_of
 from holdfast.core.mounts.built_in import TOKEN_PATH, built_in_mounts
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable, mount_table_in
@@ -83,6 +84,13 @@ async def directory_for_mount(ctx: HandlerContext, view: StorageView, accessor: 
         if mount.local_aliases and mount.accessor == accessor and isinstance(view, View):
             return Directory(store_of(view), await site_of(transaction_of(view), ctx.scope, mount))
     return directory(view)
+
+
+async def delete_site_records(ctx: HandlerContext, view: StorageView, aliases: Sequence[Alias]) -> None:
+    """Delete this cluster's local records of the aliases that a request removes."""
+    for alias in aliases:
+        if alias.site and isinstance(view, View):
+            await Site(transaction_of(view), ctx.scope, alias.site).delete_record(alias)
 
 
 async def drop_later(ctx: HandlerContext, view: StorageView, part: str) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from holdfast.core.identity import effects, fields, listing
-from holdfast.core.identity.context import alias_mounts, directory
+from holdfast.core.identity.context import alias_mounts, delete_site_records, directory
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
@@ -194,6 +194,7 @@ async def _delete(ctx: HandlerContext, view: StorageView) -> Response:
     if entity is not None:
         await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
         entities.drop_entity(entity)
+        await delete_site_records(ctx, view, entity.aliases)
         await entities.move_mfa_secrets(entity.id)
     return Response()
 
@@ -207,6 +208,7 @@ async def _batch_delete(ctx: HandlerContext, view: StorageView) -> Response:
         if (entity := await entities.entity(id_)) is not None:
             await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
             entities.drop_entity(entity)
+            await delete_site_records(ctx, view, entity.aliases)
             await entities.move_mfa_secrets(entity.id)
     return Response()
 
@@ -228,7 +230,7 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
     await effects.authorize(ctx, effects.WRITE_ENTITY, into)
     for entity in present:
         await effects.authorize(ctx, effects.DELETE_ENTITY, entity)
-    await merge(
+    merged = await merge(
         entities,
         into=into,
         others=present,
@@ -236,6 +238,8 @@ async def _merge(ctx: HandlerContext, view: StorageView) -> Response:
         force=ctx.data["force"],
         now=ctx.now,
     )
+    dropped = [alias for entity in (into, *present) for alias in entity.aliases if alias not in merged.aliases]
+    await delete_site_records(ctx, view, dropped)
     return Response()
 
 

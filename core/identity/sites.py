@@ -45,6 +45,11 @@ class Site:
             self._view.put(f"cluster/{self.id}", b"1")
             self._view.put(f"alias/{self.id}/{alias.id}", b"1")
 
+    async def delete_record(self, alias: Alias) -> None:
+        """Delete the record of an own or inherited alias. Writes nothing if there is none."""
+        if await self.has(alias):
+            self._view.delete(f"alias/{alias.site}/{alias.id}")
+
 
 async def site_of(txn: Transaction, scope: Scope, mount: Mount) -> Site | None:
     """Return this cluster's site, or None if all clusters share the mount's aliases."""

@@ -12,8 +12,12 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.background.deferred_writes import DeferredWrites
-from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied
+from holdfast.core.background.garbage_collection import remove_below
+from holdfast.core.mounts.scope import ROOT
+from holdfast.core.plugin.walking import walk
+from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
 from holdfast.storage.feature_level import FeatureLevel
+from holdfast.storage.transaction import Transaction
 
 
 async def enable(cluster: CoreNode, *, local_aliases: bool = True) -> str:
@@ -180,3 +184,63 @@ async def test_imported_alias_matches_only_where_the_imported_users_are(mode: Mo
         promoted = ServedCluster(b)
         promoted.token = primary.token if mode is Mode.DR else other.token
         assert ("admin" in (await log_in(promoted))["policies"]) == (mode is Mode.DR)
+
+
+@virtual
+async def test_promoted_dr_secondary_inherits_an_alias_that_no_login_has_used() -> None:
+    async with clusters("A", "B", keys=True) as (a, b):
+        primary = await ServedCluster(a).bootstrap()
+        fields = {"name": "app", "mount_accessor": await enable(primary)}
+        inherited = await primary.ask("update", "identity/entity-alias", fields)
+        await b.follow(a)
+        await b.promote(force=True)
+        promoted = ServedCluster(b)
+        promoted.token = primary.token
+        assert (await log_in(promoted))["entity_id"] == inherited["canonical_id"]
+        own = await promoted.ask("update", "identity/entity-alias", fields | {"name": "other"})
+        for alias, name in ((own, "app"), (inherited, "other")):
+            with pytest.raises(AlreadyExists):
+                await promoted.ask("update", f"identity/entity-alias/id/{alias['id']}", {"name": name})
+
+
+@virtual
+async def test_cluster_that_removes_an_alias_deletes_its_local_record() -> None:
+    async with primary_and_secondary() as (primary, secondary):
+        accessor = await enable(secondary)
+        token_accessor = (await primary.ask("read", "sys/auth"))["token/"]["accessor"]
+        aliases = {}
+        entities = {}
+        for name in ("alias", "entity", "batch", "moved", "dropped", "kept"):
+            created = await secondary.ask("update", "identity/entity-alias", {"name": name, "mount_accessor": accessor})
+            aliases[name] = created["id"]
+            entities[name] = created["canonical_id"]
+        await secondary.ask("delete", f"identity/entity-alias/id/{aliases['alias']}")
+        await secondary.ask("delete", f"identity/entity/id/{entities['entity']}")
+        await secondary.ask("update", "identity/entity/batch-delete", {"entity_ids": [entities["batch"]]})
+        await secondary.ask(
+            "update", "identity/entity-alias", {"id": aliases["moved"], "mount_accessor": token_accessor}
+        )
+        merge = {
+            "to_entity_id": entities["dropped"],
+            "from_entity_ids": [entities["kept"]],
+            "conflicting_alias_ids_to_keep": [aliases["kept"]],
+        }
+        await secondary.ask("update", "identity/entity/merge", merge)
+        await secondary.ask("update", "identity/entity-alias", {"id": aliases["kept"], "name": "renamed"})
+        secondary.disconnect(primary)
+        await asyncio.sleep(2)
+        with pytest.raises(Unavailable):
+            await secondary.ask("delete", f"identity/entity-alias/id/{aliases['kept']}")
+        view = Transaction(secondary.consensus, secondary.open_barrier()).view(ROOT.local("identity-site"))
+        assert [path.rpartition("/")[2] for path in await walk(view, "alias")] == [aliases["kept"]]
+
+
+@virtual
+async def test_own_alias_matches_without_its_local_record() -> None:
+    async with primary_and_secondary() as (_, secondary):
+        await enable(secondary)
+        before = await log_in(secondary)
+        txn = Transaction(secondary.consensus, secondary.open_barrier())
+        assert await remove_below(txn, ROOT.local("identity-site"), 10)
+        await secondary.consensus.propose(txn.batch(), timeout_s=10)
+        assert (await log_in(secondary))["entity_id"] == before["entity_id"]
