@@ -144,10 +144,7 @@ class _Sender:
             if not opt_ins:
                 raise
         data = {name: value for name, value in step.data.items() if name not in opt_ins}
-        verb = "enable it again with" if step.kind == "mount" else "set"
-        notes = [
-            f"it differs from Vault's until you raise the feature level and {verb} {name}=true" for name in opt_ins
-        ]
+        notes = [_describe_omission(name) for name in opt_ins]
         return [*self._send(replace(step, data=data)), *notes]
 
     def _record(self, outcomes: Iterable[_Outcome]) -> None:
@@ -171,6 +168,15 @@ class _Sender:
                 except _REJECTIONS as second:
                     raise _stop(step, second) from None
         self._progress(self._report.imported.total())
+
+
+def _describe_omission(opt_in: str) -> str:
+    if opt_in == "local_aliases":  # it cannot be set later, and replacing the mount would delete the imported users
+        return (
+            "it lacks local_aliases=true, so users who have the same name in different clusters share an entity: if"
+            " you plan to use performance replication, import into a new cluster at feature level 6"
+        )
+    return f"it differs from Vault's until you raise the feature level and set {opt_in}=true"
 
 
 def _stop(step: Step, error: errors.HoldfastError, causes: Iterable[Finding] = ()) -> SnapshotError:

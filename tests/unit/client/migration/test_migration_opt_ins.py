@@ -3,7 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from support.generated_snapshots import translate
 
+from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import _Sender
 from holdfast.client.migration.snapshot.scope import Step
@@ -40,3 +42,20 @@ def test_object_is_imported_without_its_opt_in_and_with_a_note(
     assert stored == [{"token_ttl": 60}]
     (note,) = report.select(Severity.NOTE)
     assert f"{opt_in}=true" in note.reason
+
+
+@pytest.mark.parametrize(("level", "separated"), [(FeatureLevel.V0_6, []), (FeatureLevel.V0_7, ["auth/site/"])])
+def test_only_a_local_auth_mount_gets_local_aliases(level: FeatureLevel, separated: list[str]) -> None:
+    def check(step: Step) -> None:
+        if "local_aliases" in step.data:
+            level.require(FeatureLevel.V0_7, "local_aliases")
+
+    vault = GeneratedVault()
+    vault.mount("site/", "userpass", table="auth", local=True)
+    vault.mount("shared/", "userpass", table="auth")
+    vault.mount("keys/", "transit", local=True)
+    report, steps = translate(vault, check)
+    mounts = {step.names[0]: step.data for step in steps if step.kind == "mount"}
+    assert mounts["auth/site/"]["local"]
+    assert [name for name, data in mounts.items() if data.get("local_aliases")] == separated
+    assert any("import into a new cluster" in note.reason for note in report.select(Severity.NOTE)) != bool(separated)
