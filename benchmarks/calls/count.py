@@ -41,7 +41,7 @@ def outside_raft(counts: CallCounts) -> CallCounts:
 
 
 def median_sample(samples: Sequence[CallCounts]) -> CallCounts:
-    """Return the sample with the median total. An occasional job, such as counting the records, inflates only a few."""
+    """Return the sample with the median total. An occasional job, such as collecting metrics, inflates only a few."""
     return sorted(samples, key=lambda counts: sum(outside_raft(counts).values()))[len(samples) // 2]
 
 
@@ -60,6 +60,7 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
             fleet = Fleet(cluster, size, sign_identities(size.tokens), seed=1)
             fleet.create_applications()
             fleet.write_secrets()
+            started.configure({"telemetry": {"usage_interval": 0}})  # a new leader's scan would outlast the first reads
             started.restart()  # writing a secret caches its encrypted names
             fleet.log_in()
             hot = read_secret(HOT, fleet.token)

@@ -119,8 +119,8 @@ class StartedHoldfast(Holdfast):
             settings["vault_mode"] = True
         if plugin:
             settings |= {**install_plugin(plugin, folder), "plugin_allow_node_user": True}
-        for node in self.cluster.nodes if settings else ():
-            node.config_file.write_text(yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | settings))
+        if settings:
+            self.configure(settings)
         try:
             self._start()
             keys = self.cluster.initialize(shares=1, threshold=1)
@@ -140,6 +140,11 @@ class StartedHoldfast(Holdfast):
         except BaseException:
             self.close()
             raise
+
+    def configure(self, settings: dict[str, object]) -> None:
+        """Replace top-level settings of every node, from its next start."""
+        for node in self.cluster.nodes:
+            node.config_file.write_text(yaml.safe_dump(yaml.safe_load(node.config_file.read_text()) | settings))
 
     def pids(self) -> Sequence[int]:
         return [node.pid for node in self.cluster.nodes if node.pid is not None]
