@@ -339,7 +339,7 @@ RESPONSES: Sequence[Change] = (
     Change(
         UNSET_VISIBILITY,
         "A mount without this setting reports an empty string.",
-        "The field is omitted. If the mode was enabled below feature level 6, enable it again for this.",
+        "The field is omitted. If the mode was enabled below feature level 6, this needs `omit_unset`.",
     ),
     Change("`sys/step-down`", "It is rejected in a cluster of one node.", "It succeeds, and the node still leads."),
     Change(

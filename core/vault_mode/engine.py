@@ -32,6 +32,10 @@ _FIELDS = {
     "strict_rules": Boolean(
         "Keep the stricter rules for lists and templates in Vault mode, as OpenBao does. Unchanged if omitted."
     ),
+    "omit_unset": Boolean(
+        "Omit an unset listing_visibility in Vault mode. If omitted, it is unchanged while the mode stays on, and set"
+        " when the mode is turned on at feature level 6."
+    ),
     "dry_run": Boolean("Only report what would change, including the policies whose access would widen or narrow."),
 }
 
@@ -63,23 +67,32 @@ def _follows_vault(setting: Setting, subject: str) -> bool:
     return setting.loosens_policies if subject in _POLICY_SUBJECTS else setting.enabled
 
 
+def _omits_unset(current: Setting, level: FeatureLevel, *, requested: bool | None) -> bool:
+    """Scripts enable the mode repeatedly, which must change nothing."""
+    if requested is None:
+        return current.omits_unset if current.enabled else compatibility.stores_omission_of_unset_fields(level)
+    if requested:
+        level.require(FeatureLevel.V0_7, "omit_unset")
+    return requested
+
+
 async def _write(services: Services, ctx: HandlerContext, view: StorageView) -> Response:
     assert isinstance(view, Transaction)
     if ROOT_POLICY not in ctx.caller.token_policies:
         raise PermissionDenied("permission denied: Vault mode changes what policies allow, so it needs a root token")
     current = await read_setting(view)
     strict = ctx.data["strict_rules"]
-    may_omit = current.omits_unset or compatibility.stores_omission_of_unset_fields(await view.feature_level())
+    level = await view.feature_level()
     wanted = Setting(
         enabled=ctx.data["enabled"],
-        omits_unset=ctx.data["enabled"] and may_omit,
+        omits_unset=ctx.data["enabled"] and _omits_unset(current, level, requested=ctx.data["omit_unset"]),
         strict_rules=current.strict_rules if strict is None else strict,
     )
     if wanted == current:
         return Response(data={**_describe(wanted), "changes": []})
-    (await view.feature_level()).require(FeatureLevel.V0_4, "Vault mode")
+    level.require(FeatureLevel.V0_4, "Vault mode")
     if wanted.strict_rules:
-        (await view.feature_level()).require(FeatureLevel.V0_5, "strict_rules")
+        level.require(FeatureLevel.V0_5, "strict_rules")
     before = partial(_follows_vault, current)
     after = partial(_follows_vault, wanted)
     changes = [

@@ -33,7 +33,7 @@ follow their primary.
 
 An import from OpenBao also sets `strict_rules`: the rows "lists" and "templates" then stay off, as in OpenBao. To
 change that, run `holdfast write sys/config/vault-mode enabled=true strict_rules=false`.
-Add `dry_run=true` for a preview."""
+`omit_unset` controls the row `listing_visibility` in the same way. Add `dry_run=true` for a preview."""
 
 SECTIONS = {
     "## Rights\nWhat a caller may do, and whose credentials a mount uses. Rights change for every protocol.": RIGHTS,

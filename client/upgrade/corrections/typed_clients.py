@@ -8,8 +8,8 @@ CORRECTIONS = (
     Correction(
         area="unset listing visibility",
         change="In Vault mode, Vault's API omits a mount's `listing_visibility` unless it is set. Quarkus rejected the"
-        " empty string. An upgraded cluster keeps it until you run `operator vault-mode enable` at feature level 6",
-        action="Treat a missing `listing_visibility` as `hidden`",
+        " empty string. An upgraded cluster keeps it until you set `omit_unset` in `sys/config/vault-mode`",
+        action="Treat a missing `listing_visibility` as `hidden`, or set `omit_unset=false`",
         reason="Vault",
         check="your clients and scripts",
         differences=(

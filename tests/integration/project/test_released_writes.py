@@ -33,6 +33,7 @@ ACTIONS: dict[Parameter, dict[str, object]] = {
     Parameter("sys/restore-repair/apply", "retire_revived"): {"retire_revived": True},
     Parameter("sys/auth/sample", "local_aliases"): {"local_aliases": True},
     Parameter("sys/mounts/sample", "local_aliases"): {"local_aliases": True},
+    Parameter(SETTING, "omit_unset"): {"enabled": True, "omit_unset": True},
     Parameter("pki/key/sample", "enabled"): {"enabled": True},
     Parameter("pki/revoke", "reason"): {"reason": "superseded"},
     Parameter("pki/revoke-with-key", "reason"): {"reason": "superseded", "private_key": "unused"},

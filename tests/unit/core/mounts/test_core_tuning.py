@@ -2,24 +2,40 @@
 
 from typing import Any
 
+import pytest
 from support.core_node import CoreNode, RecordingAuditDevice
+from support.feature_levels import set_level
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
 from holdfast.core.request import Response
 from holdfast.core.vault_mode.state import store_vault_mode
+from holdfast.proto.errors import FailedPrecondition
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
+MODE = "sys/config/vault-mode"
 
-async def test_upgraded_cluster_omits_an_unset_visibility_only_after_the_mode_is_enabled_again() -> None:
+
+async def test_upgraded_cluster_omits_an_unset_visibility_only_on_request() -> None:
     node = await CoreNode().bootstrap()
     txn = Transaction(node.consensus, node.barrier)
     store_vault_mode(txn, enabled=True, omits_unset=False)
     await node.consensus.propose(txn.batch(), timeout_s=1)
-    assert (await node.ask("read", "sys/mounts/secret/tune", lenient=True))["listing_visibility"] == ""
-    changes = (await node.ask("update", "sys/config/vault-mode", {"enabled": True}))["changes"]
-    assert [change["subject"] for change in changes] == ["`listing_visibility`"]
-    assert "listing_visibility" not in await node.ask("read", "sys/mounts/secret/tune", lenient=True)
+    for omitted in (False, True, False):
+        assert (await node.ask("update", MODE, {"enabled": True}))["changes"] == []
+        tuning = await node.ask("read", "sys/mounts/secret/tune", lenient=True)
+        assert tuning.get("listing_visibility") == (None if omitted else "")
+        changes = (await node.ask("update", MODE, {"enabled": True, "omit_unset": not omitted}))["changes"]
+        assert [change["subject"] for change in changes] == ["`listing_visibility`"]
+
+
+async def test_omitting_an_unset_visibility_needs_feature_level_6() -> None:
+    node = await CoreNode().bootstrap()
+    await set_level(node, FeatureLevel.V0_6)
+    with pytest.raises(FailedPrecondition, match="omit_unset"):
+        await node.ask("update", MODE, {"enabled": True, "omit_unset": True})
+    assert await node.ask("read", MODE) == {"enabled": False}
 
 
 async def test_tuning_shows_configured_and_effective_values() -> None:
