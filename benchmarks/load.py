@@ -11,6 +11,7 @@ import select
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 
 from holdfast.benchmarks.histogram import Histogram
@@ -209,6 +210,20 @@ def run_closed_loop(
         for number in run.wait(min(_POLL_S, until - now)):
             ended, now_ns = run.take(number), time.perf_counter_ns()
             more = more and all(run.send(number, now_ns) for _ in range(ended))
+            run.flush(number)
+    return run.finish()
+
+
+def run_burst(
+    connections: Sequence[Connection], calls: Sequence[Call], while_sending: AbstractContextManager[object]
+) -> LoadResult:
+    """Send all requests at once, spread evenly over the connections, then wait for their responses."""
+    run = _Run(connections, iter(calls))
+    numbers = run.numbers
+    for position in range(len(calls)):
+        run.send(numbers[position % len(numbers)], time.perf_counter_ns())
+    with while_sending:
+        for number in numbers:
             run.flush(number)
     return run.finish()
 

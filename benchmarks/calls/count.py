@@ -10,13 +10,14 @@ import signal
 import tempfile
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 
 from holdfast.benchmarks.calls import launcher
 from holdfast.benchmarks.fleet.cluster import HttpCluster
 from holdfast.benchmarks.fleet.population import HOT, Fleet, read_secret, sign_identities
-from holdfast.benchmarks.load import run_closed_loop
+from holdfast.benchmarks.load import LoadResult, run_burst, run_closed_loop
 from holdfast.benchmarks.record import FleetSize
 from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
@@ -28,7 +29,7 @@ READS = 2000
 CallCounts = Mapping[str, float]
 """Calls per request, by `module:function`."""
 
-_SAMPLES = 5
+_LOOP_SAMPLES = 5
 _APPLICATIONS = 50
 _HTTP2_CONNECTIONS = 8
 _ACKNOWLEDGE_S = 30.0
@@ -72,32 +73,57 @@ def count_calls(nodes: int, commit: str = "", reads: int = READS) -> dict[str, C
             logins = [fleet.login(instance) for instance, _ in secrets]
             renewals = [fleet.renew(instance) for instance, _ in secrets]
             over_grpc = [started.calls.get(0)] * reads
+            connect = partial(cluster.connect, IN_FLIGHT, IN_FLIGHT)
+            in_bursts = partial(_count, cluster, directory, partial(_send_burst, cluster), IN_FLIGHT)
+            in_loops = partial(_count, cluster, directory, _send_in_loop, math.ceil(reads / _LOOP_SAMPLES))
             return {
-                "uncached read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), uncached),
-                "repeated read": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), [hot] * reads),
-                "repeated gRPC read": _count(cluster, directory, cluster.connect_http2(_HTTP2_CONNECTIONS), over_grpc),
-                "write": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), writes),
-                "login": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), logins),
-                "renewal": _count(cluster, directory, cluster.connect(IN_FLIGHT, IN_FLIGHT), renewals),
+                "uncached read": in_bursts(connect(), uncached),
+                "repeated read": in_bursts(connect(), [hot] * reads),
+                "repeated gRPC read": in_bursts(cluster.connect_http2(_HTTP2_CONNECTIONS), over_grpc),
+                "write": in_loops(connect(), writes),
+                "login": in_loops(connect(), logins),
+                "renewal": in_loops(connect(), renewals),
             }
 
 
+def _send_burst(cluster: HttpCluster, connections: Sequence[Connection], requests: Sequence[Call]) -> LoadResult:
+    """Let the requests arrive together, so that the size of a batch does not depend on the scheduler."""
+    return run_burst(connections, requests, _paused(cluster.pids()))
+
+
+def _send_in_loop(connections: Sequence[Connection], requests: Sequence[Call]) -> LoadResult:
+    """For writes, because a short burst would end before the followers have applied it."""
+    return run_closed_loop(connections, iter(requests), IN_FLIGHT)
+
+
+@contextlib.contextmanager
+def _paused(children: Sequence[int]) -> Iterator[None]:
+    with contextlib.ExitStack() as stack:
+        for pid in children:
+            stack.callback(os.kill, pid, signal.SIGCONT)
+            os.kill(pid, signal.SIGSTOP)
+            os.waitid(os.P_PID, pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        yield
+
+
 def _count(
-    cluster: HttpCluster, directory: Path, connections: Sequence[Connection], requests: Sequence[Call]
+    cluster: HttpCluster,
+    directory: Path,
+    send: Callable[[Sequence[Connection], Sequence[Call]], LoadResult],
+    sample_size: int,
+    connections: Sequence[Connection],
+    requests: Sequence[Call],
 ) -> CallCounts:
-    size = math.ceil(len(requests) / _SAMPLES)
     with contextlib.ExitStack() as stack:
         for connection in connections:
             stack.enter_context(contextlib.closing(connection)).open()
-        parts = [requests[start : start + size] for start in range(0, len(requests), size)]
-        return median_sample([_count_sample(cluster, directory, connections, part) for part in parts])
+        parts = [requests[start : start + sample_size] for start in range(0, len(requests), sample_size)]
+        return median_sample([_count_sample(cluster, directory, partial(send, connections, part)) for part in parts])
 
 
-def _count_sample(
-    cluster: HttpCluster, directory: Path, connections: Sequence[Connection], requests: Sequence[Call]
-) -> CallCounts:
+def _count_sample(cluster: HttpCluster, directory: Path, send: Callable[[], LoadResult]) -> CallCounts:
     _signal_nodes(cluster, directory, signal.SIGUSR1)
-    result = run_closed_loop(connections, iter(requests), IN_FLIGHT)
+    result = send()
     counts = _signal_nodes(cluster, directory, signal.SIGUSR2)
     if result.failed:
         raise ServerError(f"{cluster.name} failed requests while counting its calls: {dict(result.failures)}")
