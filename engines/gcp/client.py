@@ -34,7 +34,7 @@ from holdfast.engines.gcp.keys import (
     project_of,
 )
 from holdfast.engines.gcp.resources import PolicyEndpoint, policy_endpoint
-from holdfast.proto.errors import FailedPrecondition, Rejected, Unavailable
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, Rejected, Unavailable
 
 DEFAULT_SCOPES = ("https://www.googleapis.com/auth/cloud-platform",)
 """The scope that the engine itself needs, and that tokens have by default."""
@@ -166,7 +166,8 @@ class GoogleClient:
             if conflicts and not _back_off(conflicts, until):
                 break
             response = request(*endpoint.read, taken=() if given else (404,))
-            policy = bindings.update_policy(endpoint.decode(response.data), member, names, given=given)
+            original = endpoint.decode(response.data)
+            policy = bindings.update_policy(original, member, names, given=given)
             if policy is None or response.status == 404:
                 return
             method, path = endpoint.write
@@ -175,7 +176,7 @@ class GoogleClient:
             )
             if response.status == 200:
                 return
-            if response.status == 400:
+            if response.status == 400 and not _has_lost_member(request, endpoint, original):
                 raise NothingDone(_policy_error(response.data, member))
         raise NothingDone(PolicyContended("the IAM policy of a resource keeps changing concurrently: retry"))
 
@@ -252,6 +253,22 @@ class GoogleClient:
             quotes_reasons=True,
         )
         return partial(server.ask, until=until)
+
+
+def _has_lost_member(request: Callable[..., JsonResponse], endpoint: PolicyEndpoint, policy: Mapping[str, Any]) -> bool:
+    """Return whether a member has left a policy since it was read, or False if it cannot be read again.
+
+    Deleting an account renames it in every policy. A write with the old name can get status 400 instead of a conflict.
+    """
+    try:
+        current = endpoint.decode(request(*endpoint.read).data)
+    except (NothingDone, HoldfastError):
+        return False
+    return bool(_members(policy) - _members(current))
+
+
+def _members(policy: Mapping[str, Any]) -> set[str]:
+    return {member for binding in policy.get("bindings") or () for member in binding.get("members") or ()}
 
 
 def _back_off(conflicts: int, until: Deadline) -> bool:

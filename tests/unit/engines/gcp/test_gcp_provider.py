@@ -4,6 +4,7 @@ import copy
 import json
 from base64 import b64decode
 from collections.abc import Iterator
+from typing import Any
 
 import pytest
 from support.core_node import CoreNode
@@ -80,6 +81,33 @@ async def test_dataset_keeps_its_other_entries(cloud: GoogleCloud) -> None:
     await node.ask("delete", "gcp/static-account/app")
     await run_removals(node)
     assert cloud.policies[DATASET]["access"] == others
+
+
+@pytest.mark.parametrize("is_revocation", [False, True])
+async def test_policy_write_is_repeated_if_another_member_was_just_deleted(
+    cloud: GoogleCloud, monkeypatch: pytest.MonkeyPatch, *, is_revocation: bool
+) -> None:
+    node = await started(cloud)
+    await bind(node, "roles/viewer", "projects/shop")
+    other = "other@shop.iam.gserviceaccount.com"
+    cloud.add_account(other)
+    cloud.policies["shop"]["bindings"].append({"role": "roles/owner", "members": [f"serviceAccount:{other}"]})
+    answer = cloud.answer
+
+    def delete_before_write(method: str, path: str, *request: Any) -> tuple[int, Any]:
+        if path.endswith(":setIamPolicy") and other in cloud.accounts:
+            cloud.delete_account(other)
+        return answer(method, path, *request)
+
+    monkeypatch.setattr(cloud, "answer", delete_before_write)
+    if is_revocation:
+        await node.ask("delete", "gcp/static-account/app")
+        await node.ask("delete", "sys/mounts/gcp")
+        assert {role for _, role, _ in cloud.grants()} == {"roles/owner"}
+    else:
+        await bind(node, "roles/editor", "projects/shop")
+        assert ("shop", "roles/editor", f"serviceAccount:{APP}") in cloud.grants()
+    assert other not in cloud.accounts
 
 
 async def test_further_resources_and_created_keys_need_the_feature_level(cloud: GoogleCloud) -> None:
