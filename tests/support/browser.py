@@ -43,6 +43,22 @@ _SET_SESSION = """(token) => {
     if (token) sessionStorage.setItem("holdfast.session", JSON.stringify(session));
 }"""
 
+_HOLD_RESPONSE = """(path) => {
+    const send = fetch;
+    window.sentMethods = [];
+    window.fetch = async (url, options) => {
+        const isFirst = url.split("?")[0] === `/v1/${path}` && sentMethods.push(options.method) === 1;
+        const response = await send(url, options);
+        if (!isFirst) return response;
+        const bytes = await response.arrayBuffer();
+        response.arrayBuffer = async () => bytes;
+        response.text = async () => new TextDecoder().decode(bytes);
+        document.body.dataset.held = "true";
+        return new Promise((resolve) => { window.releaseResponse = () => resolve(response) });
+    };
+}"""
+"""It reads the body in advance, so that the application handles the response within one task."""
+
 KEEP_ANNOUNCEMENTS = """{
     const kept = Object.assign(document.createElement("div"), {className: "visually-hidden", ariaHidden: "true"});
     const forget = () => { kept.textContent = ""; kept.remove(); };
@@ -175,6 +191,31 @@ class Ui:
 
     def select_login_method(self, name: str) -> None:
         self.page.get_by_label("Login method").select_option(label=name)
+
+    def enter_token(self, token: str) -> None:
+        """Log in, and wait for the next screen, because the login page has similar fields and links."""
+        self.fill("Token", token)
+        self.click("Log in")
+        expect(self.page.get_by_role("heading", name="Log in", exact=True)).to_be_hidden()
+
+    def go_idle(self) -> None:
+        """End this tab's session, and restore its clock so that other tabs' sessions appear current."""
+        self.page.evaluate("""() => {
+            const now = Date.now;
+            Date.now = () => now() + 16 * 60000;
+            dispatchEvent(new Event("pageshow"));
+            Date.now = now;
+        }""")
+
+    def click_and_hold_response(self, name: str, path: str) -> None:
+        """Click, and keep the next response from `path` from the application until `deliver_response`."""
+        self.page.evaluate(_HOLD_RESPONSE, path)
+        self.click(name)
+        expect(self.page.locator("body")).to_have_attribute("data-held", "true")
+
+    def deliver_response(self) -> None:
+        """Return once the application has handled the held response."""
+        self.page.evaluate("() => { releaseResponse(); return new Promise((resolve) => setTimeout(resolve)) }")
 
     def expect_text(self, text: str | re.Pattern[str]) -> None:
         expect(self.page.get_by_text(text).filter(visible=True).first).to_be_visible()

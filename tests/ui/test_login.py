@@ -209,32 +209,15 @@ def test_unwrapped_secret_survives_a_login_in_another_tab(ui: Ui, api: Api) -> N
     ui.expect_text("1357")
 
 
-def enter_token(ui: Ui, token: str) -> None:
-    """Log in, and wait for the next screen, because the login page has similar fields and links."""
-    ui.fill("Token", token)
-    ui.click("Log in")
-    expect(ui.page.get_by_role("heading", name="Log in", exact=True)).to_be_hidden()
-
-
-def go_idle(ui: Ui) -> None:
-    """End this tab's session, and restore its clock so that other tabs' sessions appear current."""
-    ui.page.evaluate("""() => {
-        const now = Date.now;
-        Date.now = () => now() + 16 * 60000;
-        dispatchEvent(new Event("pageshow"));
-        Date.now = now;
-    }""")
-
-
 def test_idle_tab_does_not_take_another_identity(ui: Ui, api: Api) -> None:
     page = ui.open("/share", token="")
-    enter_token(ui, api.create_token("idle-tab", 'path "secret/*" { capabilities = ["list"] }'))
+    ui.enter_token(api.create_token("idle-tab", 'path "secret/*" { capabilities = ["list"] }'))
     expect_heading(ui, "Share")
     with page.context.new_page() as other_page:
         other = Ui(other_page, ui.running)
         other.open("/share")
         expect_heading(other, "Share")
-        for interrupt in (lambda: go_idle(ui), page.reload):
+        for interrupt in (ui.go_idle, page.reload):
             interrupt()
             page.evaluate("""() => new Promise((resolve) => {
                 window.observer = new BroadcastChannel("holdfast.session");
@@ -249,7 +232,7 @@ def test_generated_key_is_kept_only_for_its_user(ui: Ui, api: Api) -> None:
     api.write("kept-key/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "48h"})
     api.write("kept-key/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
     page = ui.open("/engines/kept-key?view=operations&endpoint=issue/{role}&verb=write", token="")
-    enter_token(ui, ui.running.token)
+    ui.enter_token(ui.running.token)
     page.locator("main form input").first.fill("web")
     ui.fill("Common name", "web.example.com")
     ui.click("Send request")
@@ -258,14 +241,14 @@ def test_generated_key_is_kept_only_for_its_user(ui: Ui, api: Api) -> None:
     assert "kept-key" in page.url
 
     for _ in range(2):
-        go_idle(ui)
+        ui.go_idle()
         expect_heading(ui, "Log in")
         assert "PRIVATE KEY" not in page.content()
-        enter_token(ui, ui.running.token)
+        ui.enter_token(ui.running.token)
         assert reveal(ui, "Private key") == key
 
-    go_idle(ui)
-    enter_token(ui, api.create_token("next-user", 'path "secret/*" { capabilities = ["list"] }'))
+    ui.go_idle()
+    ui.enter_token(api.create_token("next-user", 'path "secret/*" { capabilities = ["list"] }'))
     ui.expect_text("this login has another identity")
     expect(page.get_by_role("region", name="Result")).to_have_count(0)
 
@@ -273,15 +256,15 @@ def test_generated_key_is_kept_only_for_its_user(ui: Ui, api: Api) -> None:
 def test_unwrapped_secret_returns_after_an_idle_logout(ui: Ui, api: Api) -> None:
     wrapped = api.request("POST", "sys/wrapping/wrap", {"pin": "9753"}, wrap_ttl="1h")["wrap_info"]
     ui.open("/share", token="")
-    enter_token(ui, ui.running.token)
+    ui.enter_token(ui.running.token)
     ui.click("Open a shared secret")
     ui.fill("Wrapping token", wrapped["token"])
     ui.click("Check token")
     ui.click("Unwrap")
     ui.expect_text("The token is now used up")
-    go_idle(ui)
+    ui.go_idle()
     ui.expect_text("This tab holds an unsaved result")
-    enter_token(ui, ui.running.token)
+    ui.enter_token(ui.running.token)
     assert reveal(ui, "pin") == "9753"
 
 

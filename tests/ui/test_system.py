@@ -148,6 +148,7 @@ def reveal(ui: Ui, label: str) -> str:
 def submit_shares(ui: Ui, label: str, shares: Sequence[str]) -> None:
     for entered, share in enumerate(shares):
         ui.expect_text(f"{entered} of {len(shares)} shares entered")
+        expect(ui.page.get_by_label(label, exact=True)).to_be_empty()  # a poll may overtake the last share's response
         ui.fill(label, share)
         ui.click("Submit share")
 
@@ -208,7 +209,10 @@ def test_new_unseal_keys_survive_an_idle_logout(ui: Ui, rekeyed: Running) -> Non
         assert [api.request("POST", "sys/unseal", {"key": key})["sealed"] for key in rekeyed.shares] == [True, False]
 
 
-def test_unseal_keys_from_the_system_api_survive_a_logout_and_a_seal(ui: Ui, rekeyed: Running) -> None:
+@pytest.mark.parametrize("is_response_late", [False, True])
+def test_unseal_keys_from_the_system_api_survive_a_logout_and_a_seal(
+    ui: Ui, rekeyed: Running, is_response_late: bool
+) -> None:
     rekeyed.cluster.wait_serving()
     with closing(Api(rekeyed)) as api:
         threshold = api.request("GET", "sys/seal-status")["t"]
@@ -221,12 +225,15 @@ def test_unseal_keys_from_the_system_api_survive_a_logout_and_a_seal(ui: Ui, rek
         page.locator("main form [type=password], main form textarea").first.fill(rekeyed.shares[0])
         ui.fill("Nonce", nonce)
         ui.click("Send request")
-        with page.expect_response("**/sys/rekey/update"):
-            ui.click("Send")
+        ui.click_and_hold_response("Send", "sys/rekey/update")
+        if not is_response_late:
+            ui.deliver_response()
 
         page.evaluate("() => { const now = Date.now; Date.now = () => now() + 16 * 60000 }")
         page.keyboard.press("Shift")
         assert page.evaluate("sessionStorage['holdfast.session']") is None
+        if is_response_late:
+            ui.deliver_response()
         api.write("sys/seal")
         ui.expect_text("These keys are shown only once")
         rekeyed.shares = [reveal(ui, f"share {number}") for number in (1, 3)]

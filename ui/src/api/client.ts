@@ -67,6 +67,8 @@ export interface Options {
   timeoutMs?: number;
   /** Return a response that is not a JSON object as a `FileBody`, instead of throwing. */
   acceptsFile?: boolean;
+  /** Receives a successful response even if the session has ended or the namespace has changed meanwhile. */
+  onResponse?: (body: JsonObject) => void;
 }
 
 export class FileBody {
@@ -156,18 +158,30 @@ function missingMfaMethod(error: unknown): string | undefined {
 export const needsChallenge = (error: unknown): boolean =>
   error instanceof ApprovalRequired || Boolean(missingMfaMethod(error));
 
+/** Throw if the session ends before `step` does, so that its outcome cannot reach the tab's next user. */
+export function withinSession<T>(step: Promise<T>, options: Options = {}): Promise<T> {
+  const token = session.value?.token;
+  if (!token || options.token !== undefined) return step;
+  return step.finally(() => {
+    if (token !== session.value?.token) {
+      throw new ApiError(409, "The session ended during a request. Check its result before you repeat it.");
+    }
+  });
+}
+
 /**
  * Send a request and return the whole response body; `{}` if there is none. Throws ApiError.
- * It also throws if the user selects another namespace meanwhile, so that an action with several requests stops.
+ * It also throws if the session ends or the namespace changes meanwhile, so that an action with several requests stops.
  */
 export function request<T = Envelope<JsonObject>>(method: string, path: string, options: Options = {}): Promise<T> {
   const namespace = options.namespace ?? currentNamespace();
-  return requestWithApproval<T>(method, path, { ...options, namespace }).finally(() => {
+  const response = requestWithApproval<T>(method, path, { ...options, namespace }).finally(() => {
     if (options.namespace === undefined && namespace !== currentNamespace()) {
       const message = `You switched namespaces during a request to ${path}. Switch back to check the result.`;
       throw new ApiError(409, message, path);
     }
   });
+  return withinSession(response, options);
 }
 
 async function requestWithApproval<T>(method: string, path: string, options: Options): Promise<T> {
@@ -177,8 +191,9 @@ async function requestWithApproval<T>(method: string, path: string, options: Opt
   // A wrapping token that was not asked for means that a control group holds the request.
   const refusal = new ApprovalRequired(path, wrapInfo);
   if (options.signal) throw refusal;
+  const { namespace, onResponse } = options;
   const unwrap = () =>
-    requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token }, namespace: options.namespace });
+    requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token }, namespace, onResponse });
   return askUser({ kind: "approval", wrapInfo }, path, unwrap, refusal);
 }
 
@@ -187,7 +202,7 @@ async function requestWithMfa<T>(method: string, path: string, options: Options)
   const attempt = () => {
     const mfa = [...codes].map(([name, code]) => `${name}:${code}`).join(",");
     const headers = mfa ? { ...options.headers, "X-Vault-MFA": mfa } : options.headers;
-    return requestOnce<T>(method, path, { ...options, headers }).then(
+    return withinSession(requestOnce<T>(method, path, { ...options, headers }), options).then(
       (body) => ({ body, error: undefined }),
       (error: ApiError) => {
         if (missingMfaMethod(error) && !options.signal) return { body: undefined, error };
@@ -232,6 +247,7 @@ async function requestOnce<T>(method: string, path: string, options: Options): P
   const body = response.status === 204 ? warningsOf(response) : parseBody(new TextDecoder().decode(bytes));
   if (!body && options.acceptsFile) return new FileBody(new Blob([bytes])) as T;
   if (!body) throw new ApiError(502, "The response is not a JSON object. Check the proxy in front of the node.", path);
+  options.onResponse?.(body);
   return body as T;
 }
 

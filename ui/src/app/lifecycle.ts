@@ -1,4 +1,5 @@
 /** Starts, renews and ends the session, and shares it with the other tabs of this origin. */
+import { challenge } from "../api/challenge";
 import { ApiError, api, detailsOf, isDenied, lastFailure, request } from "../api/client";
 import { clearToasts } from "../components";
 import { Store } from "../lib/store";
@@ -121,6 +122,7 @@ function forget(reason: string): void {
   expiryWarning.set(false);
   keepDraft(session.value?.user);
   if (session.value) sessionStorage.setItem(OWNER_KEY, JSON.stringify(ownerOf(session.value)));
+  challenge.value?.cancel(); // it has no dialog while the node is sealed
   clearToasts();
   session.set(null);
 }

@@ -28,16 +28,16 @@ type Outcome = { response: Saved } | { file: Blob; text?: string };
 const withEnvelope = (body: Saved | JsonObject) => ("data" in body ? body : { data: body }) as Saved;
 
 /** New unseal keys may already be in effect, so they must outlive the form and the session. */
-function keepUnsealKeys({ data }: Saved): void {
+function keepUnsealKeys(body: JsonObject): void {
+  const { data } = withEnvelope(body);
   if (!data?.complete || !Array.isArray(data.keys_base64) || !data.keys_base64.length) return;
   newKeys.set({ keys: data.keys_base64.map(String), verification_nonce: String(data.verification_nonce ?? "") });
 }
 
 async function run(path: string, { verb, needsToken }: Operation, values: JsonObject): Promise<Outcome> {
   if (verb === "write" || verb === "patch") {
-    const response: Saved = await request(METHODS[verb], path, { body: values });
-    if (path.startsWith("sys/")) keepUnsealKeys(withEnvelope(response));
-    return { response };
+    const onResponse = path.startsWith("sys/") ? keepUnsealKeys : undefined;
+    return { response: await request<Saved>(METHODS[verb], path, { body: values, onResponse }) };
   }
   const query = Object.fromEntries(
     Object.entries(values).map(([name, value]) => [name, Array.isArray(value) ? value.join(",") : displayJson(value)]),

@@ -1,7 +1,7 @@
 /** Point-in-time restore: a preview, which is then applied only to the secrets and versions that it showed. */
 import { CircleCheck } from "lucide";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Envelope, request } from "../../api/client";
+import { type Envelope, request, withinSession } from "../../api/client";
 import { currentNamespace, Link, setQuery, useLocation } from "../../app/router";
 import { Alert, Badge, Card, Checkbox, Empty, Form, Page, Table, TextField, toast } from "../../components";
 import { formatCount } from "../../lib/format";
@@ -59,7 +59,7 @@ async function* restore(body: object, outcome: Outcome): AsyncGenerator<Outcome>
     };
     yield outcome;
     after = data.next;
-    if (data.loading) await new Promise((resolve) => setTimeout(resolve, LOADING_PAUSE_MS));
+    if (data.loading) await withinSession(new Promise((resolve) => setTimeout(resolve, LOADING_PAUSE_MS)));
     if (namespace !== currentNamespace()) throw new Error("You switched namespaces.");
   } while (after);
 }
