@@ -42,7 +42,7 @@ def test_search_ranks_the_runbook_first_and_the_navigation_shows_its_group(addre
         search = page.get_by_role("textbox", name="Search")
         search.fill("quorum lost")
         search.press("Enter")
-        page.locator("#search-results a").first.click()
+        page.locator("#search-results a").first.press("Enter")  # the link moves when the search ends
         page.wait_for_url(lambda url: "search.html" not in url)
         assert "operations/quorum-recovery.html" in page.url
         group = page.locator(".sidebar-tree .caption:has(+ ul .current-page)")

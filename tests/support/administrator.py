@@ -27,7 +27,9 @@ def expire_login(running: Running, token: str) -> None:
     with running.client() as root:
         login = root.logical.write("auth/token/lookup", {"token": token}).data
         tokens = [_look_up(root, accessor) for accessor in root.logical.list("auth/token/accessors").data["keys"]]
-        lasting = [one for one in tokens if one and (one.get("period") or one["creation_ttl"] > login["creation_ttl"])]
+        # In a shared cluster, the tokens of earlier tests can expire at any time.
+        newer = [one for one in tokens if one and one["creation_time"] >= login["creation_time"]]
+        lasting = [one for one in newer if one.get("period") or one["creation_ttl"] > login["creation_ttl"]]
         root.logical.write("auth/token/renew", {"token": token, "increment": "1s"})
         eventually(lambda: not _look_up(root, login["accessor"]), "the login expires", every_s=0.25)
         ended = [(one["path"], one["policies"]) for one in lasting if not _look_up(root, one["accessor"])]

@@ -52,7 +52,7 @@ _spawn = local_node._spawn
 
 
 def extend_election_timeouts(nodes: Iterable[local_node.LocalNode]) -> None:
-    """Extend these nodes' election and peer connection timeouts from their next start.
+    """Extend these nodes' election, peer connection and event stream timeouts from their next start.
 
     They then tolerate stalls of several seconds on a busy machine. A killed node is detected as quickly as before.
     """
@@ -66,6 +66,8 @@ def _extend_timeouts() -> None:
     node.raft_timing = lambda config: raft_timing(config).with_election_timeout(_PATIENCE_S)
     network: Any = importlib.import_module("holdfast.cluster.peer.network")
     network.PeerLimits = partial(PeerLimits, connect_timeout_s=_PATIENCE_S, handshake_timeout_s=_PATIENCE_S)
+    watches: Any = importlib.import_module("holdfast.core.watch.watches")
+    watches._BARRIER_S += _PATIENCE_S  # event streams end when it passes
 
 
 def _tolerate_slow_syncs() -> None:

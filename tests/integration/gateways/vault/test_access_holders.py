@@ -15,6 +15,7 @@ from itertools import islice
 from typing import Any
 
 import pytest
+from support.fork_server import extend_election_timeouts
 from support.running import Running, configure, eventually, running_cluster
 from support.subscriptions import SUBSCRIBE, grant
 from support.vault_process import run_vault
@@ -22,7 +23,7 @@ from support.websocket_client import open_websocket
 
 from holdfast.client import CachedKv
 from holdfast.client.cache_entries import Key
-from holdfast.client.local import free_ports
+from holdfast.client.local import LocalCluster, free_ports
 from holdfast.client.local_node import LocalNode
 from holdfast.proto.errors import HoldfastError
 
@@ -167,7 +168,12 @@ class Site:
 @pytest.fixture(scope="module", params=[3, pytest.param(1000, marks=pytest.mark.exhaustive)])
 def site(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     """Three nodes with some number of secrets, and a proxy of the second node, which is a follower with a worker."""
-    with running_cluster(3, lambda cluster: configure(cluster.nodes[1], workers=1)) as running:
+
+    def prepare(cluster: LocalCluster) -> None:
+        configure(cluster.nodes[1], workers=1)
+        extend_election_timeouts(cluster.nodes)
+
+    with running_cluster(3, prepare) as running:
         site = Site(running, [str(number) for number in range(request.param)], *free_ports(1))
         role = {"role_id": "app", "bind_secret_id": False, "token_bound_cidrs": "127.0.0.0/8", "token_policies": "base"}
         for path, data in (
@@ -209,6 +215,8 @@ class Holders:
         url = f"wss://{node.api_address}/v1/sys/events/subscribe/kv*?json=true&namespaces=team"
         self.events = stack.enter_context(open_websocket(url, token, site.tls))
         self.fill_cache(names)
+        # A token's first read creates the proxy's list of paths to check. Concurrent ones could overwrite each other's.
+        self.fill_proxy(names[:1])
         await_each(names, self.fill_proxy, "the proxy has the secrets")
 
     def read_directly(self, name: str) -> Any:
