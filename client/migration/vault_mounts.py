@@ -123,6 +123,7 @@ def read_mount(api: VaultStore, namespace: str, path: str, entry: Mapping[str, A
         source_id=entry["accessor"] if is_auth else "",
         id_field="accessor",
         guards=(name,),
+        opt_ins={"local_aliases": rules.SHARED_ENTITIES} if is_auth and entry.get("local") else {},
     )
     inventory.documents.append(mount)
     read_tuning(api, mount, inventory)

@@ -8,6 +8,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import replace
 from datetime import datetime
 
+from holdfast.client.migration.rules import SHARED_ENTITIES
 from holdfast.client.migration.snapshot import registry
 from holdfast.client.migration.snapshot.barrier import Barrier
 from holdfast.client.migration.snapshot.errors import (
@@ -171,11 +172,8 @@ class _Sender:
 
 
 def _describe_omission(opt_in: str) -> str:
-    if opt_in == "local_aliases":  # it cannot be set later, and replacing the mount would delete the imported users
-        return (
-            "it lacks local_aliases=true, so users who have the same name in different clusters share an entity: if"
-            " you plan to use performance replication, import into a new cluster at feature level 6"
-        )
+    if opt_in == "local_aliases":
+        return SHARED_ENTITIES
     return f"it differs from Vault's until you raise the feature level and set {opt_in}=true"
 
 

@@ -27,8 +27,8 @@ def find_local_auth_mounts(survey: Survey) -> Findings:
 CORRECTIONS = (
     Correction(
         area="entities of local auth mounts",
-        change="At feature level 6, a snapshot import sets the option `local_aliases` on local auth mounts. In other"
-        " mounts, users with one name still share an entity across performance replicas",
+        change="At feature level 6, a migration from Vault sets the option `local_aliases` on local auth mounts. In"
+        " other mounts, users with one name still share an entity across performance replicas",
         action="If a name can belong to different users, replace the mount with one that has"
         " [`local_aliases=true`](../concepts/identity.md#local-auth-mounts). Scripts must then look up and disable a"
         " user's entity in each cluster",

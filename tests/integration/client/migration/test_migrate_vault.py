@@ -321,6 +321,7 @@ def test_copied_policy_never_grants_more_than_source(
     role = {"key_type": "ca", "allow_user_certificates": True, "allowed_users_template": True}
     put(vault, "ssh/roles/own", allowed_users=own_name % accessor, **role)
     entity = put(vault, "identity/entity", name="amy")["id"]
+    put(vault, "identity/entity-alias", name="amy", mount_accessor=accessor, canonical_id=entity)
     hidden = ("secret/hidden", f"secret/identity/{entity}/review")
     for path in ("secret/open", *hidden):
         put(vault, path, a="b")
@@ -355,6 +356,8 @@ def test_copied_policy_never_grants_more_than_source(
         read = {path: client.logical.read(path).data for path in ("sys/mounts", "sys/auth", "sys/config/cors")}
         assert [read["sys/mounts"][path]["local"] for path in ("secret/", "ssh/")] == [True, True]
         assert read["sys/auth"]["userpass/"]["local"]
+        assert read["sys/auth"]["userpass/"]["local_aliases"]
+        assert [alias["local"] for alias in client.logical.read("identity/entity/name/amy").data["aliases"]] == [True]
         assert read["sys/mounts"]["ssh/"]["config"]["max_lease_ttl"] == 3600
         assert read["sys/config/cors"]["allowed_origins"] == ["https://example.org"]
         assert client.logical.read("sys/config/auditing/request-headers").data["headers"] == {"x-team": {"hmac": True}}
