@@ -28,8 +28,8 @@ async def transform_node(settings: dict[str, Any] = FPE) -> CoreNode:
     return await mounted_node(TransformEngine(), writes)
 
 
-async def encode(node: CoreNode) -> dict[str, str]:
-    return {"value": (await node.ask("update", "transform/encode/r", {"value": VALUE}))["encoded_value"]}
+async def encode(node: CoreNode, value: str = VALUE) -> dict[str, str]:
+    return {"value": (await node.ask("update", "transform/encode/r", {"value": value}))["encoded_value"]}
 
 
 async def reported(node: CoreNode) -> list[tuple[str, str]]:
@@ -186,15 +186,17 @@ async def test_deletion_by_value_removes_a_token_or_warns(convergent: bool, max_
 
 async def test_new_template_that_reorders_groups_masks_but_does_not_encrypt() -> None:
     node = await transform_node({"type": "masking", "template": "t"})
-    await node.ask("update", "transform/template/new", {"pattern": PATTERN, "encode_format": "$2-$1"})
+    template = {"pattern": r"(\d{12})-(\d{12})", "encode_format": "$2-$1"}
+    value = "271828182845-904523536028"  # short groups could be equal after encryption
+    await node.ask("update", "transform/template/new", template)
     await node.ask("update", "transform/transformation/x", {"template": "new"})
-    assert await encode(node) == {"value": "****-****"}
+    assert await encode(node, value) == {"value": "************-************"}
     await node.ask("delete", "transform/transformation/x")
     settings = {**FPE, "template": "new", "allowed_roles": "r"}
     await node.ask("update", "transform/transformation/x", settings)
     assert await reported(node) == [("transform/transformation/x", "irreversible")]
     with pytest.raises(InvalidArgument, match="another value"):
-        await encode(node)
+        await encode(node, value)
 
 
 async def test_deleted_template_that_reorders_groups_can_be_written_again() -> None:
