@@ -46,13 +46,16 @@ _SET_SESSION = """(token) => {
 _HOLD_RESPONSE = """(path) => {
     const send = fetch;
     window.sentMethods = [];
+    window.sentUrls = [];
     window.fetch = async (url, options) => {
+        sentUrls.push(url);
         const isFirst = url.split("?")[0] === `/v1/${path}` && sentMethods.push(options.method) === 1;
         const response = await send(url, options);
         if (!isFirst) return response;
         const bytes = await response.arrayBuffer();
         response.arrayBuffer = async () => bytes;
         response.text = async () => new TextDecoder().decode(bytes);
+        response.json = async () => JSON.parse(await response.text());
         document.body.dataset.held = "true";
         return new Promise((resolve) => { window.releaseResponse = () => resolve(response) });
     };

@@ -5,10 +5,18 @@ from collections.abc import Iterator
 import pytest
 from support.browser import Api, Ui
 
+from .guided import CA_INPUTS, Guided
+
 CONDITIONS = {
     "approval": 'control_group = { factor "leads" { identity { group_names = ["late"] approvals = 1 } } }',
     "mfa": 'mfa_methods = ["late"]',
 }
+ALLOW_ALL = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }\n'
+SIGN_WITH_ZEROS = """() => {
+    crypto.subtle.importKey = async () => null;
+    crypto.subtle.sign = async () => new ArrayBuffer(20);
+}"""
+"""The page then accepts the code 000000 at any time, and verifies it within one task."""
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -69,3 +77,49 @@ def test_save_does_not_continue_with_the_next_token(ui: Ui, api: Api) -> None:
     change_user(ui)
     ui.deliver_response()
     assert "POST" not in page.evaluate("sentMethods")
+
+
+def preview_as_operator(ui: Ui, api: Api, task: str, inputs: dict[str, str], rules: str = "") -> Guided:
+    guided = Guided(ui, api)
+    guided.write("sys/policies/acl/operator", {"policy": ALLOW_ALL + rules})
+    guided.add_users("ann", "bob", token_policies="operator")
+    guided.preview(task, inputs, guided.log_in("ann")["client_token"])
+    return guided
+
+
+def change_user_during_ca_check(ui: Ui, next_token: str) -> None:
+    """Return once the check has sent its last request."""
+    ui.click_and_hold_response("Run the check", "pki/issue/server")
+    ui.go_idle()
+    ui.enter_token(next_token)
+    with ui.page.expect_response("**/auth/token/revoke-self"):
+        ui.deliver_response()
+
+
+def test_guided_check_cleans_up_with_its_operators_token(ui: Ui, api: Api) -> None:
+    guided = preview_as_operator(ui, api, "ca", CA_INPUTS)
+    guided.apply()
+    change_user_during_ca_check(ui, guided.create_token("default"))
+    assert len(guided.read("pki/certs/revoked?list=true")["keys"]) == 1
+
+
+def test_guided_cleanup_prompts_only_its_operator(ui: Ui, api: Api) -> None:
+    rule = f'path "pki/revoke" {{ capabilities = ["update"] {CONDITIONS["approval"]} }}'
+    guided = preview_as_operator(ui, api, "ca", CA_INPUTS, rule)
+    guided.apply()
+    guided.submit("Run the check", "Approval required")
+    guided.submit("Cancel", "This request needs approval")
+    change_user_during_ca_check(ui, guided.log_in("bob")["client_token"])
+    assert ui.page.get_by_role("dialog").all_inner_texts() == []
+
+
+def test_guided_task_does_not_require_mfa_with_the_next_token(ui: Ui, api: Api) -> None:
+    guided = preview_as_operator(ui, api, "mfa", {})
+    guided.submit("Apply", "Enroll yourself first")
+    guided.submit("Show my QR code", "Setup key")
+    ui.page.evaluate(SIGN_WITH_ZEROS)
+    ui.fill("Code from your app", "000000")
+    ui.click_and_hold_response("Verify and require MFA", "sys/health")
+    change_user(ui)
+    ui.deliver_response()
+    assert [url for url in ui.page.evaluate("sentUrls") if "/identity/mfa/" in url] == []

@@ -184,13 +184,17 @@ export function request<T = Envelope<JsonObject>>(method: string, path: string, 
   return withinSession(response, options);
 }
 
+/** Only the user whose token an action uses is asked for an MFA code or for approval. */
+const mayPrompt = ({ signal, token }: Options): boolean =>
+  !signal && (token === undefined || token === session.value?.token);
+
 async function requestWithApproval<T>(method: string, path: string, options: Options): Promise<T> {
   const body = await requestWithMfa<T & Partial<Envelope<unknown>>>(method, path, options);
   const wrapInfo = body.wrap_info;
   if (!wrapInfo || options.headers?.["X-Vault-Wrap-TTL"] || path.startsWith("sys/wrapping/")) return body;
   // A wrapping token that was not asked for means that a control group holds the request.
   const refusal = new ApprovalRequired(path, wrapInfo);
-  if (options.signal) throw refusal;
+  if (!mayPrompt(options)) throw refusal;
   const { namespace, onResponse } = options;
   const unwrap = () =>
     requestOnce<T>("POST", "sys/wrapping/unwrap", { body: { token: wrapInfo.token }, namespace, onResponse });
@@ -205,7 +209,7 @@ async function requestWithMfa<T>(method: string, path: string, options: Options)
     return withinSession(requestOnce<T>(method, path, { ...options, headers }), options).then(
       (body) => ({ body, error: undefined }),
       (error: ApiError) => {
-        if (missingMfaMethod(error) && !options.signal) return { body: undefined, error };
+        if (missingMfaMethod(error) && mayPrompt(options)) return { body: undefined, error };
         throw error;
       },
     );

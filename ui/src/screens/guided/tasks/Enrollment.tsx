@@ -1,6 +1,6 @@
 /** Enrolls the operator, and verifies a code before MFA is required. The API verifies codes only afterwards. */
 import { useState } from "preact/hooks";
-import { api, send } from "../../../api/client";
+import { api, send, withinSession } from "../../../api/client";
 import { Card, Details, Form, MaskedValue, TextField } from "../../../components";
 import type { Step } from "../plan";
 
@@ -57,7 +57,7 @@ function Enrollment({ owner, onPassed }: { owner: object; onPassed: () => Promis
   }
   const secret = new URL(key.url).searchParams.get("secret") ?? "";
   return (
-    <Form onSubmit={() => verifyCode(secret, code).then(onPassed)} submitLabel="Verify and require MFA">
+    <Form onSubmit={() => withinSession(verifyCode(secret, code)).then(onPassed)} submitLabel="Verify and require MFA">
       {key.barcode && <img class="qr-code" src={`data:image/png;base64,${key.barcode}`} alt="QR code for enrollment" />}
       <Details items={[["Setup key", <MaskedValue key="key" value={secret} label="setup key" />]]} />
       <TextField required mono autoFocus label="Code from your app" value={code} onChange={setCode} />

@@ -147,8 +147,7 @@ function issuingSteps(values: Values<Name>, hours: number): Step[] {
   return [key, csr, signed, install];
 }
 
-async function* checkIssuing({ mount, domain, days }: Values<Name>, caller: Caller) {
-  const { namespace } = caller;
+async function* checkIssuing({ mount, domain, days }: Values<Name>, caller: Caller, operator: Caller) {
   const issue = (common_name: string) => api.write(`${mount}/issue/${ROLE}`, { common_name }, caller);
   const { serial_number, expiration } = await issue(`guided-check.${domain}`);
   try {
@@ -166,9 +165,9 @@ async function* checkIssuing({ mount, domain, days }: Values<Name>, caller: Call
     );
     yield "A name in another domain was rejected.";
   } finally {
-    await api.write(`${mount}/revoke`, { serial_number }, { namespace });
+    await api.write(`${mount}/revoke`, { serial_number }, operator);
   }
-  await api.read(`${mount}/cert/crl`, { namespace, token: "" });
+  await api.read(`${mount}/cert/crl`, { ...caller, token: "" });
   yield "The test certificate was revoked, and the node serves the CRL without a token.";
 }
 
@@ -263,7 +262,7 @@ export const ca: Task<Name> = {
       check: {
         description: "Issues a test certificate with the new policy, and revokes it.",
         needs: [TEST_TOKEN, [`${mount}/revoke`, "update"]],
-        run: () => withPolicy(policy, (caller) => checkIssuing(values, caller)),
+        run: () => withPolicy(policy, (caller, operator) => checkIssuing(values, caller, operator)),
       },
       next: {
         text: `Add the root certificate to your clients' trust stores, and give the policy ${policy} to your servers.`,

@@ -54,8 +54,7 @@ function mysql({ host, port, database, access }: Values<Name>) {
 }
 
 /** A browser cannot reach the database, so a node logs in as the new user by verifying a temporary connection. */
-async function* checkCredentials(mount: string, role: string, server: Fields, caller: Caller) {
-  const operator = { namespace: caller.namespace };
+async function* checkCredentials(mount: string, role: string, server: Fields, caller: Caller, operator: Caller) {
   const { data, lease_id } = await request("GET", `${mount}/creds/${role}`, caller);
   try {
     yield `A token with the policy received the new database user ${data.username}.`;
@@ -180,7 +179,10 @@ export const database: Task<Name> = {
           [`${mount}/config/guided-check-*`, ...CREATE_OR_UPDATE, "delete"],
           ["sys/leases/revoke", "update"],
         ],
-        run: () => withPolicy(policy, (caller) => checkCredentials(mount, role, { plugin_name, ...server }, caller)),
+        run: () =>
+          withPolicy(policy, (caller, operator) =>
+            checkCredentials(mount, role, { plugin_name, ...server }, caller, operator),
+          ),
       },
       next: {
         text: `Add the policy ${policy} to the role or group of each application that needs the database.`,

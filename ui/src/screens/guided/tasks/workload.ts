@@ -1,8 +1,7 @@
 import { Container } from "lucide";
 import { api, messageOf, request } from "../../../api/client";
-import { currentNamespace } from "../../../app/router";
 import type { LoginResponse } from "../../entry/Mfa";
-import { revokeToken, temporaryName } from "../checks";
+import { type Caller, currentOperator, revokeToken, temporaryName } from "../checks";
 import { DNS_NAME, HTTP_URL, MOUNT_PATH, NAME, optionsOf, type Values } from "../inputs";
 import { type Fields, Secret, type Step, type Task } from "../plan";
 import { authMethodStep, ignoreNotFound, literalPath, policyStep, readProbe } from "../steps";
@@ -108,15 +107,13 @@ function ciSteps(values: Values<Name>): Step[] {
   ];
 }
 
-async function logIn({ mount, name, platform }: Values<Name>, jwt: string, namespace: string): Promise<string> {
+async function logIn({ mount, name, platform }: Values<Name>, jwt: string, operator: Caller): Promise<string> {
   const body = { role: name, jwt };
-  const { auth } = await request<LoginResponse>("POST", `auth/${mount}/login`, { body, token: "", namespace }).catch(
+  const { auth } = await request<LoginResponse>("POST", `auth/${mount}/login`, { ...operator, token: "", body }).catch(
     async (error) => {
       if (platform === "kubernetes") throw error;
       // A login does not tell why it failed, but an operator may ask.
-      const explanation = await api
-        .write(`auth/${mount}/explain/${name}`, { jwt }, { namespace })
-        .catch(() => undefined);
+      const explanation = await api.write(`auth/${mount}/explain/${name}`, { jwt }, operator).catch(() => undefined);
       throw new Error(`The login was rejected: ${explanation?.reason || messageOf(error)}`);
     },
   );
@@ -243,8 +240,8 @@ export const workload: Task<Name> = {
         needs: [],
         inputs: [{ name: "jwt", label: "Workload token", kind: "secret", hint: tokenHint(values) }],
         async *run({ jwt = "" }) {
-          const namespace = currentNamespace();
-          const caller = { token: await logIn(values, jwt, namespace), namespace };
+          const operator = currentOperator();
+          const caller = { ...operator, token: await logIn(values, jwt, operator) };
           try {
             yield `The workload logged in with the role ${name}.`;
             await api.read(data + temporaryName(), caller).catch(ignoreNotFound);
