@@ -4,6 +4,7 @@ import contextlib
 import os
 import re
 import signal
+import socket
 import subprocess
 import tempfile
 import time
@@ -55,7 +56,12 @@ def vault_server(
     (port,) = free_ports(1)
     # Vault also listens on port + 1, which belongs to another test process. So each server has its own IP address.
     address = f"127.82.{port // 256}.{port % 256}:{port}"
-    with tempfile.TemporaryDirectory(prefix="holdfast-test-") as home, Path(home, "output").open("w") as output:
+    with (
+        socket.socket() as reservation,
+        tempfile.TemporaryDirectory(prefix="holdfast-test-") as home,
+        Path(home, "output").open("w") as output,
+    ):
+        reservation.bind((LOOPBACK, port))  # or the port would look free, and a later test could get this server
         environment = {"HOME": home, "PATH": os.environ["PATH"], "CHECKPOINT_DISABLE": "1"}
         # Without credentials, the cloud SDKs in Vault would ask the machine's metadata service for some.
         environment |= {"AWS_EC2_METADATA_DISABLED": "true", "GCE_METADATA_HOST": address}
