@@ -17,6 +17,7 @@ from holdfast.cluster.drill import DRILL_KEY
 from holdfast.core.leases import obligations
 from holdfast.core.plugin.walking import walk
 from holdfast.engines.gcp import GcpEngine
+from holdfast.engines.gcp.client import GoogleClient
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import FeatureLevel
@@ -286,14 +287,14 @@ async def test_deletion_during_the_removal_is_not_lost(cloud: GoogleCloud, monke
     node = await node_with_accounts(cloud)
     await node.ask("delete", "team/gcp/roleset/ci")
     loop = asyncio.get_running_loop()
-    answer = cloud.answer
+    remove_account = GoogleClient.remove_account
 
-    def delete_meanwhile(*request: Any) -> tuple[int, Any]:
-        monkeypatch.setattr(cloud, "answer", answer)
+    def delete_meanwhile(*arguments: Any) -> bool:
+        monkeypatch.setattr(GoogleClient, "remove_account", remove_account)
         asyncio.run_coroutine_threadsafe(node.ask("delete", "team/gcp/static-account/app"), loop).result(60)
-        return answer(*request)
+        return remove_account(*arguments)
 
-    monkeypatch.setattr(cloud, "answer", delete_meanwhile)
+    monkeypatch.setattr(GoogleClient, "remove_account", delete_meanwhile)
     await node.ask("delete", MOUNT)
     await work_for(node, 1)
     assert_nothing_is_left(cloud)
