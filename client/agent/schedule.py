@@ -44,8 +44,12 @@ STALE_S = 86_400.0
 
 _DENIALS = (PermissionDenied, Unauthenticated, NamespaceLocked)
 
-TOLERATED_ERRORS = (Unavailable, Overloaded, OutcomeUnknown, NotFound)
-"""A value without an expiry outlives only these. Any other error, as for a disabled key, may mean the end of access."""
+
+def is_tolerated(error: HoldfastError) -> bool:
+    """Return whether a value without an expiry outlives an error. Any other may mean the end of access."""
+    if isinstance(error, NotFound):
+        return error.details.get("kind") != "decrypt_failed"  # the secret exists, but its transit key's mount does not
+    return isinstance(error, Unavailable | Overloaded | OutcomeUnknown)
 
 
 class State(IntEnum):
@@ -260,7 +264,7 @@ class Graph(Generic[K, T]):
         if isinstance(error, _DENIALS):
             source.withhold()
         elif source.value is not None and source.value.expires_s == math.inf:
-            source.withhold(now_s + self._stale_s if isinstance(error, TOLERATED_ERRORS) else now_s)
+            source.withhold(now_s + self._stale_s if is_tolerated(error) else now_s)
         self._changed.add(key)
 
     def discard(self, key: K) -> None:

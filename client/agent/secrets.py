@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from holdfast.client.agent import background
 from holdfast.client.agent.certificates import IncompleteCertificate, issued_certificate
 from holdfast.client.agent.change_signal import SIGNAL_CHECK_S
-from holdfast.client.agent.schedule import STALE_S, TOLERATED_ERRORS, Backoff, Graph, Request, Settling, State, Value
+from holdfast.client.agent.schedule import STALE_S, Backoff, Graph, Request, Settling, State, Value, is_tolerated
 from holdfast.client.agent.sources import Key, Place, Secret, Sources, log
 from holdfast.client.agent.watches import RETRY_S, Watches
 from holdfast.common import json_codec
@@ -311,7 +311,7 @@ class Secrets:
         """Omit the secrets whose reads are rejected, because one of them would end the stream of the others."""
         for key, value in self._values():
             error = self._graph.inputs[key].error
-            if value.content.place is not None and (error is None or isinstance(error, TOLERATED_ERRORS)):
+            if value.content.place is not None and (error is None or is_tolerated(error)):
                 yield value.content.place
 
     def _insert(self, key: Key, value: Value[Secret]) -> None:

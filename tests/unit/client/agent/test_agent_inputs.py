@@ -30,6 +30,7 @@ from holdfast.proto.errors import (
 AUTO_AUTH = {"method": {"type": "token_file", "config": {"token_file_path": "unused"}}}
 RENEW_SELF = "auth/token/renew-self"
 RENEW = "sys/leases/renew"
+MISSING_KEY = NotFound("no mount serves its transit key", details={"kind": "decrypt_failed", "missing": "route"})
 
 
 def token(ttl_s: int, name: str = "t", *, renewable: bool = True) -> LogicalResponse:
@@ -111,6 +112,7 @@ def test_rejections_cause_no_flood_of_logins(tmp_path: Path, *, is_valid: bool) 
         (PermissionDenied("denied"), True, False),
         (NamespaceLocked("locked"), True, False),
         (FailedPrecondition("its key is disabled"), True, False),
+        (MISSING_KEY, True, False),
     ],
 )
 def test_last_good_value_is_used_until_its_limit(
@@ -132,6 +134,24 @@ def test_last_good_value_is_used_until_its_limit(
     cluster.answers["db/static"] = static("s")
     cluster.run(agent, 260)
     assert ((tmp_path / "a").read_text(), agent._health.is_current) == ("s2", True)
+
+
+@pytest.mark.parametrize(
+    ("error", "watched"),
+    [(NotFound("deleted"), {"a", "b"}), (PermissionDenied("denied"), {"b"}), (MISSING_KEY, {"b"})],
+)
+def test_watch_omits_a_secret_that_would_end_it(tmp_path: Path, error: HoldfastError, watched: set[str]) -> None:
+    cluster = Cluster()
+    for name in "ab":
+        mount = {"path": "db/", "type": "kv", "options": {"version": "2"}}
+        cluster.answers[f"sys/internal/ui/mounts/db/{name}"] = LogicalResponse(mount)
+        cluster.answers[f"db/data/{name}"] = LogicalResponse({"data": {}, "password": name})
+    agent = cluster.agent(passwords(tmp_path / "a", "a"), passwords(tmp_path / "b", "b"))
+    with mock.patch.object(agent._secrets._watches, "watch") as watch:
+        settle(agent)
+        cluster.answers["db/data/a"] = error
+        cluster.run(agent, 310)
+    watch.assert_called_with({("db", name) for name in watched})
 
 
 def test_expired_lease_is_not_rendered_again(tmp_path: Path) -> None:
