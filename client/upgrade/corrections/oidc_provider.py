@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.client.upgrade.checks import Findings
-from holdfast.client.upgrade.corrections.declaration import Correction
+from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 from holdfast.client.upgrade.survey import Survey
 
 
@@ -37,5 +37,13 @@ CORRECTIONS = (
         action="Restrict a client's users with `assignments`, and update scripts that fill in the form",
         reason="Vault",
         check="your clients and scripts",
+        differences=(
+            Difference(
+                request=r"(GET|holdfast read) identity/oidc/provider/[^/]+/login-options",
+                field=r"status|exit_code|X-Holdfast-Error\.reason",
+                wider_access="The login page has no token. Anyone can test a client's redirect URI at this new route,"
+                " and read whether the provider keeps sessions",
+            ),
+        ),
     ),
 )
