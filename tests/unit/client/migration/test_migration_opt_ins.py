@@ -6,6 +6,7 @@ import pytest
 from support.generated_snapshots import translate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
+from holdfast.client.migration.rules import SHARED_ENTITIES
 from holdfast.client.migration.snapshot.report import Report, Severity
 from holdfast.client.migration.snapshot.runner import _Sender
 from holdfast.client.migration.snapshot.scope import Step
@@ -58,4 +59,4 @@ def test_only_a_local_auth_mount_gets_local_aliases(level: FeatureLevel, separat
     mounts = {step.names[0]: step.data for step in steps if step.kind == "mount"}
     assert mounts["auth/site/"]["local"]
     assert [name for name, data in mounts.items() if data.get("local_aliases")] == separated
-    assert any("import into a new cluster" in note.reason for note in report.select(Severity.NOTE)) != bool(separated)
+    assert any(SHARED_ENTITIES in note.reason for note in report.select(Severity.NOTE)) != bool(separated)
