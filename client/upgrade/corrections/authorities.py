@@ -11,6 +11,7 @@ from holdfast.client.upgrade.survey import Survey
 
 _URLS = ("issuing_certificates", "crl_distribution_points", "delta_crl_distribution_points", "ocsp_servers")
 _SCRIPTS = "your clients and scripts"
+_CRL_DISTRIBUTION_POINTS = r'"2\.5\.29\.31"'
 
 
 def find_unpublished_revocations(survey: Survey) -> Findings:
@@ -127,6 +128,15 @@ CORRECTIONS = (
         action="Enable templating in the write that sets a template. Reissue certificates that lack valid URLs",
         reason="Vault",
         check=find_wrong_urls,
+        differences=(
+            Difference(
+                request=r"(POST|holdfast write) pki/(.+/)?(issue|sign).*",
+                field=r"data\.certificate\.x509\.extensions",
+                before=f"(?!.*{_CRL_DISTRIBUTION_POINTS}).*",
+                after=f".*{_CRL_DISTRIBUTION_POINTS}.*",
+                wider_access="Nobody gains access: the certificate also names its CRL",
+            ),
+        ),
     ),
     Correction(
         area="CA rotation",
@@ -155,7 +165,7 @@ CORRECTIONS = (
         differences=(
             Difference(
                 request=r".* pki/(cert/|issuer/[^/]+/)?unified-(delta-crl|crl|ocsp).*",
-                field="status|exit_code",
+                field=r"status|exit_code|Content-Type|X-Holdfast-Error\.reason",
                 wider_access="Anyone can read the public CRLs and OCSP responses at a second path",
             ),
         ),
