@@ -6,6 +6,8 @@ from holdfast.client.upgrade.checks import Findings
 from holdfast.client.upgrade.corrections.declaration import Correction, Difference
 from holdfast.client.upgrade.survey import Survey
 
+_DIAGNOSTICS = "(GET|holdfast read) sys/diagnostics"
+
 
 def find_node_issuers(survey: Survey) -> Findings:
     """Find the issuers in use that are the address of one of several nodes."""
@@ -26,10 +28,20 @@ CORRECTIONS = (
     Correction(
         area="default OIDC issuer",
         change="Without `issuer`, a token names the node that received the request, as that node's discovery document"
-        " does, even if the leader signs it. A new cluster has one default issuer",
+        " does, even if the leader signs it. A new cluster has one default issuer, and `operator diagnose` warns of"
+        " an upgraded cluster that needs one",
         action="Set [the issuer](../auth-methods/oidc-provider.md#the-issuer) to the cluster's address",
         reason="safety",
         check=find_node_issuers,
+        differences=(
+            Difference(request=_DIAGNOSTICS, field=r"data\.findings(\.\*)?"),
+            Difference(request=_DIAGNOSTICS, field=r"data\.findings\.\*\.result", after="warn(, warn)*"),
+            Difference(
+                request=_DIAGNOSTICS,
+                field=r"data\.findings\.\*\.(type|path|problem|remedy)",
+                after=".*(identity|no issuer is set|as issuer).*",
+            ),
+        ),
     ),
     Correction(
         area="OIDC provider login",
