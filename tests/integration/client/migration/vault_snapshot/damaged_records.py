@@ -179,6 +179,7 @@ class TestDamagedRecords:
         assert {kind: problem for kind, problem in problems.items() if problem} == {}
 
     @pytest.mark.exhaustive
+    @pytest.mark.timeout(1800)
     def test_a_truncated_or_retyped_record_affects_only_its_object(self, damage_cases: list[Case]) -> None:
         problems = []
         for case in damage_cases:
