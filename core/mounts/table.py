@@ -196,6 +196,11 @@ class MountTable:
         return {mount.uuid: path for path, mount in self._mounts.items()}
 
     @cached_property
+    def moved(self) -> frozenset[tuple[str, str]]:
+        """The UUID and the current path of each mount that was moved."""
+        return frozenset((mount.uuid, path) for path, mount in self._mounts.items() if mount.was_moved)
+
+    @cached_property
     def with_former_paths(self) -> Mapping[str, Mount]:
         """The mounts that have former paths, by their current path."""
         return {path: mount for path, mount in self._mounts.items() if mount.former_paths}

@@ -82,6 +82,7 @@ class LeaseCounts:
 
     def __init__(self) -> None:
         self._tallies: dict[QuotaTarget, _Tally] = {}
+        self._targets_by_path: dict[str, set[QuotaTarget]] = {}
         self._in_flight: set[LeaseReservation] = set()
 
     def take(self, reservation: LeaseReservation, limits: Sequence[tuple[QuotaTarget, int]]) -> QuotaTarget | None:
@@ -98,6 +99,8 @@ class LeaseCounts:
             tally.given += 1
         reservation.tallies += new
         self._in_flight.add(reservation)
+        if self._tallies:
+            self._drop_outdated(reservation)
         return None
 
     def ended(self, reservation: LeaseReservation, *, given: bool) -> None:
@@ -134,6 +137,17 @@ class LeaseCounts:
     def clear(self) -> None:
         """Drop the cached lease counts of all quotas. Reservations in flight are retained."""
         self._tallies.clear()
+        self._targets_by_path.clear()
+
+    def _drop_outdated(self, reservation: LeaseReservation) -> None:
+        """Drop the tallies that cover a lease without counting it. Their quotas were changed, and may come back."""
+        segments = reservation.path.split("/")
+        for length in range(len(segments) + 1):
+            targets = self._targets_by_path.get("/".join(segments[:length]), set())
+            for target in list(targets):
+                if target.holds(reservation.path) and self._tallies[target] not in reservation.tallies:
+                    targets.remove(target)
+                    del self._tallies[target]
 
     def _tally(self, target: QuotaTarget) -> _Tally:
         tally = self._tallies.get(target)
@@ -141,4 +155,6 @@ class LeaseCounts:
             if len(self._tallies) >= TALLIES_MAX:
                 self.clear()
             tally = self._tallies[target] = _Tally()
+            path = (target.namespace + target.path).removesuffix("/")
+            self._targets_by_path.setdefault(path, set()).add(target)
         return tally

@@ -24,7 +24,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.leases import prefixes, store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import Scope
-from holdfast.core.mounts.table import find_mount_table
+from holdfast.core.mounts.table import find_mount_table, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.quotas.lease_counts import LeaseCounts, LeaseReservation, QuotaTarget
 from holdfast.core.quotas.limiter import rules_path
@@ -69,6 +69,7 @@ class LeaseQuotas:
         self._on_rejected = on_rejected
         self._tallies = LeaseCounts()
         self._term = -1
+        self._moved_mounts: dict[str, frozenset[tuple[str, str]]] = {}
         self._unknown = self._flushed = 0
         self._counting: dict[QuotaTarget, asyncio.Task[None]] = {}
         self._one_count, self._one_reading = asyncio.Lock(), asyncio.Lock()
@@ -79,6 +80,8 @@ class LeaseQuotas:
         scope: the request's namespace. Raises NotLeader, and Overloaded with the time until the next count.
         """
         quotas = await self._applicable(txn, reservation.path, scope)
+        if quotas:
+            await self._clear_after_move(txn, scope)
         while True:
             if quotas:
                 self._check_leading()
@@ -128,6 +131,13 @@ class LeaseQuotas:
             if result is not None:
                 quotas.append((rules.place(ancestor, result[0]), result[0], ancestor, result[1]))
         return quotas
+
+    async def _clear_after_move(self, txn: Transaction, scope: Scope) -> None:
+        """Drop the tallies if a mount of the namespace was moved, because its leases now count under the new path."""
+        moved = (await mount_table(txn, scope)).moved
+        if moved != self._moved_mounts.get(scope.id, frozenset()):
+            self._moved_mounts[scope.id] = moved
+            self._tallies.clear()
 
     def _check_leading(self) -> None:
         """Raise NotLeader unless this node leads. Drop tallies from earlier terms, since other leaders may have issued

@@ -1,4 +1,4 @@
-"""Corrections of external groups, local auth mounts, rate limits and network rules."""
+"""Corrections of external groups, local auth mounts, quotas and network rules."""
 
 from __future__ import annotations
 
@@ -61,6 +61,14 @@ CORRECTIONS = (
         change="A new `rate`, `interval` or `block_interval` restarts the count and releases blocked clients",
         action="",
         reason="Vault",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="changed lease count quotas",
+        change="A quota counts the leases that were issued while it was deleted or overridden, and those of a mount"
+        " that is moved to its path, instead of admitting too many",
+        action="",
+        reason="safety",
         check="your clients and scripts",
     ),
     Correction(

@@ -102,6 +102,42 @@ async def test_most_specific_quota_and_ancestor_quotas_apply() -> None:
     assert (await rig.ask("read", "sys/quotas/lease-count/own", namespace="team"))["counter"] == 2
 
 
+async def test_recreated_quota_counts_leases_issued_without_it() -> None:
+    rig = await lease_node()
+    await quota(rig, "mount", 5, "lease/")
+    await issue_lease(rig)
+    await rig.ask("delete", "sys/quotas/lease-count/mount")
+    await ask_at_once(rig, 3)
+    await quota(rig, "mount", 5, "lease/")
+    assert len((await ask_at_once(rig, 5))[0]) == 1
+
+
+@pytest.mark.parametrize("namespace", ["", "team"])
+async def test_quota_counts_leases_of_a_deleted_exception(namespace: str) -> None:
+    rig = await lease_node()
+    if namespace:
+        await rig.ask("update", f"sys/namespaces/{namespace}")
+        await rig.ask("update", "sys/mounts/lease", {"type": "leasing"}, namespace=namespace)
+        await rig.ask("update", "lease/config/r", {"ttl": "60s"}, namespace=namespace)
+    await quota(rig, "all", 5, namespace=namespace)
+    await issue_lease(rig, namespace=namespace)
+    await quota(rig, "burst", 100, "lease/creds/r", namespace=namespace)
+    await ask_at_once(rig, 3, namespace=namespace)
+    await rig.ask("delete", "sys/quotas/lease-count/burst", namespace=namespace)
+    assert len((await ask_at_once(rig, 5, namespace=namespace))[0]) == 1
+
+
+async def test_quota_counts_leases_of_a_mount_that_is_moved_back() -> None:
+    rig = await lease_node()
+    await quota(rig, "mount", 5, "lease/")
+    await issue_lease(rig)
+    await rig.ask("update", "sys/remount", {"from": "lease", "to": "other"})
+    for _ in range(3):
+        await rig.ask("read", "other/creds/r")
+    await rig.ask("update", "sys/remount", {"from": "other", "to": "lease"})
+    assert len((await ask_at_once(rig, 5))[0]) == 1
+
+
 async def test_new_leader_counts_existing_leases() -> None:
     rig = await lease_node()
     await quota(rig, "all", 6)
