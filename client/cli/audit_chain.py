@@ -1,7 +1,7 @@
 """Verifies the hash chains of audit logs. The MACs, which prove who wrote the lines, are left to the cluster.
 
 A file written by a node is one unnamed chain: its lines have no chain ID. Lines sent over the network carry a chain ID.
-They may have a syslog prefix, be interleaved with other nodes' lines, be duplicated, and arrive slightly out of order.
+They may have a syslog prefix, be interleaved with other nodes' lines, be duplicated, and arrive out of order.
 Each worker process writes a named chain, whose start and end are events in the node's chain.
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import hashlib
 import json
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,9 +20,13 @@ from holdfast.client.local_errors import LocalError
 
 LINE_BYTES_MAX = 32 * 1024 * 1024
 
-DISORDER_MAX = 4096
-"""The maximum number of lines of a named chain that are buffered while an earlier line is missing."""
+_FINGERPRINT_BYTES = 16
+"""How much of a line's hash is kept, to tell a duplicate from a different line with the same sequence number."""
 
+_PAGE_LINES = 256
+"""The number of fingerprints that are allocated together."""
+
+_ABSENT = bytes(_FINGERPRINT_BYTES)
 _FIRST = "0" * 64
 _MAC = b',"mac":"'
 _NAMED = b'"chain":{"id":'
@@ -52,7 +57,7 @@ class Line(NamedTuple):
 
 @dataclass
 class ChainRange:
-    """The first and last sequence numbers of one audit hash chain that has an ID. Both are 0 until a line is read."""
+    """The first and last sequence numbers of one audit hash chain that has an ID. Both are 0 until `finish`."""
 
     first: int = 0
     last: int = 0
@@ -108,7 +113,7 @@ class Chains:
             self.signed_checkpoints.append(self._last.claim)
 
     def finish(self) -> None:
-        """Process the buffered lines after the last file."""
+        """Report the missing lines and chains after the last file."""
         for run in self._named.values():
             run.finish(self.problems, self.signed_checkpoints)
         for name, length in self.worker_chains.items():
@@ -123,6 +128,18 @@ class Chains:
                 self.problems.append(
                     f"{name}: the node recorded {length} lines, but this worker's chain ends at {last}"
                 )
+        for name, run in self._named.items():
+            if run.seen.first > 1 and name in self._in_own_files and not self._is_oldest(name):
+                self.problems.append(
+                    f"{name}: lines 1 to {run.seen.first - 1} are missing, although these files have older lines of"
+                    " this worker"
+                )
+
+    def _is_oldest(self, name: str) -> bool:
+        """Return whether the files have lines of a chain's worker, and none from before that chain."""
+        writer, opened = _split_chain_id(name)
+        retained = [time for other, time in map(_split_chain_id, self._named) if other == writer]
+        return bool(retained) and opened <= min(retained)
 
     def _precedes_files(self, name: str) -> bool:
         """Return whether rotation explains why a worker's chain is absent.
@@ -132,9 +149,7 @@ class Chains:
         """
         if name not in self._in_own_files:
             return name not in self._started
-        writer, opened = _split_chain_id(name)
-        retained = [time for other, time in map(_split_chain_id, self._named) if other == writer]
-        return bool(retained) and opened < min(retained)
+        return self._is_oldest(name)
 
     def _note_worker_event(self, entry: dict[str, Any]) -> None:
         """Remember the start or the end of a worker's chain."""
@@ -195,52 +210,50 @@ class Chains:
 
 
 class _NamedChain:
-    """Puts the audit lines with one hash chain ID in order, buffering those that arrive early."""
+    """Links the audit lines with one hash chain ID, in any order.
+
+    A receiver that has stalled reads several connections at once, so a line or its duplicate can be arbitrarily late.
+    Only the first and last line of each unbroken run are kept, and a fingerprint of every line.
+    """
 
     def __init__(self) -> None:
         self.seen = ChainRange()
-        self._last: Line | None = None
-        self._ahead: dict[int, Line] = {}
-        self._recent: dict[int, str] = {}
+        self._run_starts: dict[int, Line] = {}
+        self._run_ends: dict[int, Line] = {}
+        self._fingerprints: defaultdict[int, bytearray] = defaultdict(lambda: bytearray(_ABSENT * _PAGE_LINES))
 
     def take(self, line: Line, problems: list[str], signed_checkpoints: list[tuple[str, str, str]]) -> None:
-        before = self._recent.get(line.seq) or (self._ahead[line.seq].hash_ if line.seq in self._ahead else None)
-        if before is not None or line.seq <= self.seen.last:
-            if before != line.hash_:
-                problems.append(f"{line.where}: a different line has the same sequence number, {line.seq}")
-                signed_checkpoints.append(line.claim)
+        page, offset = divmod(line.seq * _FINGERPRINT_BYTES, _PAGE_LINES * _FINGERPRINT_BYTES)
+        slot = slice(offset, offset + _FINGERPRINT_BYTES)
+        stored = self._fingerprints[page][slot]
+        fingerprint = bytes.fromhex(line.hash_)[:_FINGERPRINT_BYTES]
+        if stored == fingerprint:
             return  # a duplicate
-        self._ahead[line.seq] = line
-        self._advance(problems)
-        if len(self._ahead) > DISORDER_MAX:
-            self._skip(problems, signed_checkpoints)
-            self._advance(problems)
+        if stored != _ABSENT or line.seq < 1:
+            problems.append(f"{line.where}: a different line has the same sequence number, {line.seq}")
+            signed_checkpoints.append(line.claim)
+            return
+        self._fingerprints[page][slot] = fingerprint
+        self.seen.lines += 1
+        self._run_starts[line.seq] = line
+        self._run_ends[line.seq] = line
+        self._join_runs(line.seq - 1, problems)
+        self._join_runs(line.seq, problems)
 
     def finish(self, problems: list[str], signed_checkpoints: list[tuple[str, str, str]]) -> None:
-        while self._ahead:
-            self._skip(problems, signed_checkpoints)
-            self._advance(problems)
-        if self._last is not None:
-            signed_checkpoints.append(self._last.claim)
+        for start, end in zip(sorted(self._run_starts.values()), sorted(self._run_ends.values()), strict=True):
+            if self.seen.last or (start.seq == 1 and start.prev != _FIRST):
+                problems.append(_describe_gap(start.where, start.seq, self.seen.last))
+            signed_checkpoints.append(end.claim)
+            self.seen.first = self.seen.first or start.seq
+            self.seen.last = end.seq
 
-    def _advance(self, problems: list[str]) -> None:
-        while (line := self._ahead.pop(self.seen.last + 1, None)) is not None:
-            expected = _FIRST if line.seq == 1 else "" if self._last is None else self._last.hash_
-            if expected and line.prev != expected:
-                problems.append(_describe_gap(line.where, line.seq, self.seen.last))
-            self.seen.first = self.seen.first or line.seq
-            self.seen.last, self._last = line.seq, line
-            self.seen.lines += 1
-            self._recent[line.seq] = line.hash_
-            self._recent.pop(line.seq - DISORDER_MAX, None)
-
-    def _skip(self, problems: list[str], signed_checkpoints: list[tuple[str, str, str]]) -> None:
-        """Treat the lines before the first buffered line as missing."""
-        line = self._ahead[min(self._ahead)]
-        if self._last is not None:
-            problems.append(_describe_gap(line.where, line.seq, self.seen.last))
-            signed_checkpoints.append(self._last.claim)
-        self.seen.last, self._last = line.seq - 1, None
+    def _join_runs(self, seq: int, problems: list[str]) -> None:
+        """Join the run that ends at a sequence number with the run that starts after it, if both exist."""
+        if seq in self._run_ends and seq + 1 in self._run_starts:
+            later = self._run_starts.pop(seq + 1)
+            if later.prev != self._run_ends.pop(seq).hash_:
+                problems.append(_describe_gap(later.where, later.seq, seq))
 
 
 def verify_files(files: Sequence[Path], *, mixed: bool = False) -> Chains:

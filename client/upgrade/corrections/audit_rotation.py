@@ -23,15 +23,16 @@ CORRECTIONS = (
     ),
     Correction(
         area="false reports of damaged audit logs",
-        change="`audit verify` accepts intact files in any order. A search does not count Vault's entries as damaged",
+        change="`audit verify` accepts intact files, and a receiver's lines, in any order. A search does not count"
+        " Vault's entries as damaged",
         action="Verify again any files that were rejected because of their order",
         reason="safety",
         check="your clients and scripts",
     ),
     Correction(
         area="rotated audit files of workers",
-        change="`audit verify` accepts the absence of chains from before a worker's oldest file. A search reports a"
-        " worker's compressed or expired files as a gap",
+        change="`audit verify` accepts the absence of chains from before a worker's oldest file, and rejects a later"
+        " chain whose first lines are missing. A search reports a worker's compressed or expired files as a gap",
         action="To require the whole history, check `complete_from_start`",
         reason="safety",
         check="your clients and scripts",

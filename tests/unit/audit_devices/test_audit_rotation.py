@@ -111,6 +111,19 @@ async def test_only_the_oldest_chains_of_a_worker_may_be_absent(
         assert chains.complete_from_start == (0 in retained)
 
 
+@pytest.mark.parametrize(("begin", "end"), list(itertools.combinations(range(7), 2)))
+async def test_only_the_oldest_lines_of_a_worker_may_be_absent(log: Path, begin: int, end: int) -> None:
+    for run in range(2):
+        chain = worker_chain(run)
+        await run_device(log, event(STARTED, chain=chain.id), event(ENDED, chain=chain.id, lines=3))
+        await run_device(log, *[event()] * 3, chain=chain)
+    [file] = worker_files(log)
+    lines = file.read_bytes().splitlines(keepends=True)
+    file.write_bytes(b"".join(lines[:begin] + lines[end:]))
+    is_rotation = begin == 0 and end < len(lines)
+    assert (verify(log, file).problems == []) == is_rotation
+
+
 @pytest.mark.parametrize(("name", "problems"), [(STARTED, 1), (ENDED, 0)])
 def test_receiver_file_needs_only_the_chains_that_start_in_it(log: Path, name: str, problems: int) -> None:
     main = Chain(MAC, f"node-1/device/{START}")
@@ -260,8 +273,7 @@ async def test_search_tells_vault_lines_from_damaged_ones(log: Path, prefix: str
 
 
 @pytest.mark.parametrize("worker", [0, 1])
-async def test_verify_accepts_files_in_any_order(log: Path, monkeypatch: pytest.MonkeyPatch, worker: int) -> None:
-    monkeypatch.setattr(audit_chain, "DISORDER_MAX", 0)
+async def test_verify_accepts_files_in_any_order(log: Path, worker: int) -> None:
     await run_device(log, *[LARGE] * 4, chain=worker_chain(0) if worker else None, rotate_bytes="1KiB")
     files = sorted(log.parent.glob("audit*"))
     for order in itertools.permutations(files):
