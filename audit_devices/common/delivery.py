@@ -41,16 +41,22 @@ CHAIN_BYTES_MAX = 512
 """The most bytes that the hash chain adds to an entry."""
 
 
-def shortened(entry: bytes) -> bytes:
-    """Replace an entry's large request and response data with its size and SHA-256.
+def shortened(entry: bytes, bytes_max: int) -> bytes:
+    """Replace an entry's large request and response data with its size and SHA-256, and then its effects if necessary.
 
     The hash covers the JSON as a `file` device records it. The caller, operation and path remain.
     """
     members: dict[str, Any] = msgspec.json.decode(entry)
     for part in (members.get("request"), members.get("response")):
         if isinstance(part, dict) and len(data := msgspec.json.encode(part.get("data"))) > DATA_BYTES_KEPT:
-            part["data"] = {"left_out": {"sha256": hashlib.sha256(data).hexdigest(), "bytes": len(data)}}
+            part["data"] = {"left_out": _summarize(data)}
+    if "effects" in members and len(msgspec.json.encode(members)) > bytes_max:
+        members["effects_left_out"] = _summarize(msgspec.json.encode(members.pop("effects")))
     return msgspec.json.encode(members)
+
+
+def _summarize(data: bytes) -> dict[str, str | int]:
+    return {"sha256": hashlib.sha256(data).hexdigest(), "bytes": len(data)}
 
 
 class BatchRejected(Exception):
@@ -137,7 +143,7 @@ class Sender:
         if len(self._waiting) >= WAITING_MAX:
             raise FailedPrecondition("the audit queue is full: the receiver has not accepted entries for too long")
         if len(entry) + CHAIN_BYTES_MAX > self._line_bytes_max:
-            entry = shortened(entry)
+            entry = shortened(entry, self._line_bytes_max - CHAIN_BYTES_MAX)
         if len(entry) + CHAIN_BYTES_MAX > self._line_bytes_max:
             raise FailedPrecondition(
                 f"the entry exceeds this device's limit of {self._line_bytes_max} bytes: also enable a file,"

@@ -234,6 +234,21 @@ async def test_a_long_entry_is_sent_to_syslog_without_its_data(tmp_path: Path) -
     assert not checked(tmp_path, line + b"\n").problems
 
 
+async def test_bulk_import_is_sent_to_syslog_without_its_effects() -> None:
+    effects = [{"name": "secret.write", "path": f"secret/data/payments/service-{number}"} for number in range(1500)]
+    receiver = Receiver()
+    await receiver.start()
+    sink = await SyslogDevice().open({"address": f"tcp://127.0.0.1:{receiver.port}"}, chain(), node_id="node-1")
+    await sink.write(json.dumps({"request": {"path": "secret/import"}, "effects": effects}).encode())
+    await sink.close()
+    received = await receiver.holds(1, b"}}")
+    await receiver.stop()
+    kept = json.loads(received.partition(b" - ")[2])
+    encoded = json.dumps(effects, separators=(",", ":")).encode()
+    assert kept["request"] == {"path": "secret/import"}
+    assert kept["effects_left_out"] == {"sha256": hashlib.sha256(encoded).hexdigest(), "bytes": len(encoded)}
+
+
 class Collector:
     """An HTTP server. answer: maps a body's lines to a status; 0 disconnects without a response."""
 
