@@ -326,6 +326,34 @@ def test_namespace_login_with_mfa_enrollment_and_step_up_code(ui: Ui, api: Api) 
     expect(page.get_by_label("Code for phone")).to_be_hidden()
 
 
+def test_save_continues_after_a_wrong_mfa_code(ui: Ui, api: Api) -> None:
+    api.write("sys/namespaces/mistyped")
+    team = {"namespace": "mistyped"}
+    api.write("sys/auth/people", {"type": "userpass"}, **team)
+    api.write("sys/mounts/guarded", {"type": "kv", "options": {"version": "2"}}, **team)
+    api.write("identity/mfa/method/totp", {"issuer": "Acme", "method_name": "phone"}, **team)
+    policy = 'path "guarded/data/*" { capabilities = ["create"]  mfa_methods = ["phone"] }'
+    api.write("sys/policies/acl/guarded", {"policy": policy}, **team)
+    api.write("auth/people/users/ada", {"password": PASSWORD, "token_policies": ["guarded"]}, **team)
+    auth = api.request("POST", "auth/people/login/ada", {"password": PASSWORD}, **team)["auth"]
+    enrollment = {"method_id": "phone", "entity_id": auth["entity_id"]}
+    url = api.write("identity/mfa/method/totp/admin-generate", enrollment, **team)["url"]
+
+    ui.open("/secrets/guarded/?view=create&namespace=mistyped", token=auth["client_token"])
+    ui.fill("Name", "door")
+    ui.fill("Key 1", "pin")
+    ui.fill("Value of pin", "8642")
+    ui.click("Save")
+    ui.fill("Code for phone", "12345")
+    ui.click("Continue")
+    ui.expect_text("the MFA code is wrong")
+    ui.fill("Code for phone", totp_code(dict(parse_qsl(urlsplit(url).query))["secret"]))
+    with ui.page.expect_response("**/v1/guarded/data/door") as saved:
+        ui.click("Continue")
+    assert saved.value.ok
+    assert api.read("guarded/data/door", **team)["data"] == {"pin": "8642"}
+
+
 def test_control_group_read_continues_after_approval(ui: Ui, api: Api) -> None:
     api.write("secret/data/approved/db", {"data": {"pin": "9753"}})
     policy = """path "secret/data/approved/*" {

@@ -7,6 +7,11 @@ import { askUser } from "./challenge";
 
 const TIMEOUT_MS = 60_000;
 
+const CLIENT_ID = [...crypto.getRandomValues(new Uint8Array(16))]
+  .map((byte) => byte.toString(16).padStart(2, "0"))
+  .join("");
+let writeCount = 0;
+
 /** The API prefixes messages with the phrases that Vault's clients match. Some messages begin with the same words. */
 const REPEATED_PHRASE = /^([^:]+): (?=\1)/;
 
@@ -62,6 +67,8 @@ export interface Options {
   /** Replaces the session's token; "" sends no token. */
   token?: string;
   headers?: Record<string, string>;
+  /** Lets the node retry a write across a leader change. An attempt with another MFA code gets another ID. */
+  withRequestId?: boolean;
   /** A request with a signal loads a screen. Only other requests ask the user for an MFA code or for approval. */
   signal?: AbortSignal;
   timeoutMs?: number;
@@ -105,6 +112,7 @@ export async function send(method: string, path: string, options: Options = {}):
   const headers = new Headers(options.headers);
   if (token) headers.set("X-Vault-Token", token);
   if (namespace) headers.set("X-Vault-Namespace", namespace);
+  if (options.withRequestId) headers.set("X-Holdfast-Request-Id", `${CLIENT_ID}-${++writeCount}`);
   if (body !== undefined && !(body instanceof Blob)) {
     headers.set("Content-Type", method === "PATCH" ? "application/merge-patch+json" : "application/json");
   }

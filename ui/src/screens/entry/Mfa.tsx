@@ -87,7 +87,10 @@ function Enrollment({ requestId, methodId }: { requestId: string; methodId: stri
     <Async query={query}>
       {({ url, barcode }) => (
         <>
-          <p>You are not enrolled yet. Add this account to your authenticator app first.</p>
+          <p>
+            Add this account to your authenticator app before you leave this page. The key is shown only once, and only
+            an operator can replace it.
+          </p>
           {barcode && <img class="qr-code" src={`data:image/png;base64,${barcode}`} alt="QR code for enrollment" />}
           <div class="key-list">
             <Details

@@ -206,22 +206,14 @@ export async function readLatest(secret: Item): Promise<Contents> {
   }
 }
 
-const CLIENT_ID = [...crypto.getRandomValues(new Uint8Array(16))]
-  .map((byte) => byte.toString(16).padStart(2, "0"))
-  .join("");
-let writeCount = 0;
-
-/** The request ID lets the node retry a write across a leader change. */
-const withRequestId = () => ({ headers: { "X-Holdfast-Request-Id": `${CLIENT_ID}-${++writeCount}` } });
-
 /** Write a secret if its current version is `cas`. */
 export async function writeContents(secret: Item, data: JsonObject, cas: number | undefined): Promise<void> {
   const body = secret.mount.versioned ? { data, options: { cas } } : data;
-  await api.write(apiPath(secret, "data"), body, withRequestId());
+  await api.write(apiPath(secret, "data"), body, { withRequestId: true });
 }
 
 export async function patchContents(secret: Item, patch: JsonObject, cas: number | undefined): Promise<void> {
-  await api.patch(apiPath(secret, "data"), { data: patch, options: { cas } }, withRequestId());
+  await api.patch(apiPath(secret, "data"), { data: patch, options: { cas } }, { withRequestId: true });
 }
 
 export const isCasConflict = (error: unknown): boolean =>
