@@ -38,7 +38,7 @@ from holdfast.engines.kv.restore.erasures import record_erasure
 from holdfast.engines.kv.secret import MountSettings, Secret, VaultMountSettings
 from holdfast.engines.kv.transit_encryption import transit_decrypt
 from holdfast.engines.kv.unversioned import UnversionedSecret, decode_unversioned, is_unversioned
-from holdfast.engines.kv.versions import Version
+from holdfast.engines.kv.versions import Version, with_unversioned_suffix
 from holdfast.proto.errors import FailedPrecondition, NotFound
 
 _SKIP_JSON = msgspec.json.Decoder(msgspec.Raw).decode
@@ -110,7 +110,7 @@ def decode_secret(record: bytes | None) -> Secret | None:
     if record is None:
         return None
     if is_unversioned(record):
-        return _first_version(decode_unversioned(record), "")
+        return _first_version(decode_unversioned(record))
     try:
         return Secret.decode(record)
     except (msgspec.MsgspecError, ValueError):
@@ -127,7 +127,9 @@ async def load_for_update(ctx: HandlerContext, view: StorageView, *, deleted_ok:
     record = await view.get(metadata_key(ctx))
     if record is not None and is_unversioned(record):
         plain = decode_unversioned(record)
-        secret = _first_version(plain, ctx.random_bytes(SECRET_ID_BYTES).hex())
+        # Clients may already have stored the ARN and the version id, so both must stay the same.
+        secret_id = with_unversioned_suffix(ctx.random_bytes(SECRET_ID_BYTES).hex())
+        secret = msgspec.structs.replace(_first_version(plain).with_version_ids(), id=secret_id)
         await store(ctx, view, None, secret)
         view.put(version_data_key(secret, 1), plain.data)
         return secret
@@ -182,13 +184,13 @@ def purge_index_key(secret: Secret, purged: datetime) -> str:
     return f"{PURGE}/{int(purged.timestamp()) // 3600}/{secret.id}"
 
 
-def _first_version(plain: UnversionedSecret, secret_id: str) -> Secret:
+def _first_version(plain: UnversionedSecret) -> Secret:
     """Represent an unversioned secret as a secret with one version.
 
-    An empty `secret_id` means that the secret is not converted in storage: its data remains in the record meta/<path>.
+    Its empty id means that the secret is not converted in storage: its data remains in the record meta/<path>.
     """
     versions = {1: Version(plain.written)}
-    return Secret(id=secret_id, created=plain.written, updated=plain.written, newest=1, versions=versions)
+    return Secret(id="", created=plain.written, updated=plain.written, newest=1, versions=versions)
 
 
 async def read_settings(view: StorageView, *, vault_mode: bool = False) -> MountSettings:

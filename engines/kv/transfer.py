@@ -188,7 +188,7 @@ class _Transfer:
         if secret is None or secret.gone(self._ctx.now):
             raise not_found()
         result = {**self._paths(source, destination), "versions": len(secret.stored_versions()), "notes": []}
-        transferred = await self._with_mount_defaults(secret.with_version_ids() if secret.id else secret)
+        transferred = await self._with_mount_defaults(secret.with_version_ids()) if self._source.versioned else secret
         if secret.deleted is not None:
             if self._moves and await self._is_copied(source, secret, destination, transferred):
                 return {**result, "status": "unchanged"}  # an earlier move left it recoverable

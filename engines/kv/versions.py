@@ -74,6 +74,12 @@ def hex_id_of(version_id: str) -> str:
     return plain if _HEX_ID.fullmatch(plain) else hashlib.sha256(version_id.encode()).hexdigest()[:32]
 
 
+def with_unversioned_suffix(secret_id: str) -> str:
+    """Return a similar id whose ARN suffix is that of an unversioned secret, which has no id."""
+    number = int(secret_id[:16], 16)
+    return f"{number - number % len(_LETTERS) ** SUFFIX_CHARS:016x}{secret_id[16:]}"
+
+
 def arn_suffix(secret_id: str) -> str:
     """Return the six-character suffix of a secret's ARN."""
     number, letters = int(secret_id[:16] or "0", 16), ""

@@ -40,6 +40,15 @@ CORRECTIONS = (
         check="the settings in your databases",
     ),
     Correction(
+        area="secrets from KV version 1",
+        change="After versioning is enabled, a secret's first change keeps its ARN and the id of version 1, and a copy"
+        " or move keeps that id. A rotator can use an administrator's secret that has not changed since. A secret"
+        " that is copied or moved from a version 1 mount follows the new mount's `max_versions` instead of getting 10",
+        action="",
+        reason="safety",
+        check="the requests that you send",
+    ),
+    Correction(
         area="KV transfers",
         change="A copy or move keeps the source mount's settings where they override the secret's own. A move is"
         " rejected if a `password` rotator would replace one of another type. A restore no longer reports a KV version"

@@ -48,6 +48,7 @@ from holdfast.engines.kv.rotation.transit_keys import check_current_key, digest_
 from holdfast.engines.kv.secret import Secret
 from holdfast.engines.kv.stages import CURRENT, PENDING, PREVIOUS
 from holdfast.engines.kv.transit_encryption import transit_decrypt, transit_encrypt
+from holdfast.engines.kv.unversioned import decode_unversioned, is_unversioned
 from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, PermissionDenied
 
 STEP_S = 8.0
@@ -337,7 +338,10 @@ class _RotationStep:
         return self._done()
 
     async def _admin(self, rotator: Rotator) -> dict[str, Any]:
-        secret = decode_secret(await self._view.get(f"meta/{rotator.admin}"))
+        record = await self._view.get(f"meta/{rotator.admin}")
+        if record is not None and is_unversioned(record):
+            return Content(Form.OBJECT, decode_unversioned(record).data).as_object()
+        secret = decode_secret(record)
         if secret is None or not secret.current or not secret.readable(secret.current, self._context.now):
             raise FailedPrecondition(
                 "the administrator's secret (the rotator's admin parameter) does not exist or cannot be read"

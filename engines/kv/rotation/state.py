@@ -212,8 +212,10 @@ def _check_known_as(ctx: HandlerContext, secret: Secret) -> None:
     The rotator receives `known_as` as the secret to rotate. A caller could otherwise make it modify another secret.
     """
     name, path = ctx.data["known_as"], ctx.fields["path"]
-    arns = f"-{arn_suffix(secret.id)}", f":{path}-{arn_suffix('')}"  # the second is for an unversioned secret
-    if name and name != path and not name.endswith(arns):
+    arns = [f":{path}-{arn_suffix('')}"]  # all secrets from KV version 1 share this suffix
+    if arn_suffix(secret.id) != arn_suffix(""):
+        arns.append(f"-{arn_suffix(secret.id)}")
+    if name and name != path and not name.endswith(tuple(arns)):
         raise InvalidArgument("known_as must be the path of this secret, or its ARN", field="known_as")
 
 

@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.core_node import CoreNode
 
+from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented
 
 
@@ -189,3 +190,19 @@ async def test_filtered_list_shows_readable_or_listable_entries() -> None:
     assert two["more"] is False
     with pytest.raises(PermissionDenied):
         await node.ask("list", "secret/metadata/hidden", filtered, token=token)
+
+
+async def test_first_write_after_upgrade_to_v2_keeps_arn_and_version_id() -> None:
+    node = await with_plain_mount()
+    for name in "ab":
+        await node.ask("update", f"plain/{name}", {"v": name})
+    await turn_versions_on(node)
+    before = {name: await node.ask("read", f"plain/metadata/{name}", {"details": True}) for name in "ab"}
+    for name in "ab":
+        await node.ask("update", f"plain/data/{name}", {"data": {"v": "two"}})
+    for name, earlier in before.items():
+        after = await node.ask("read", f"plain/metadata/{name}", {"details": True})
+        assert arn_suffix(after["id"]) == arn_suffix(earlier["id"])
+        for form in ("version_id", "hex_id"):
+            read = await node.ask("read", f"plain/data/{name}", {"version_id": earlier["versions"][0][form]})
+            assert read["data"] == {"v": name}

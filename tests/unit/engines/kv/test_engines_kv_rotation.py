@@ -317,3 +317,31 @@ async def test_cancelled_rotation_that_is_resumed_by_its_id_does_not_block_the_n
     await rig.jobs.run_periodic(after_s=10)
     assert (await read_app_secret(rig))["password"] != "old"
     await rig.ask("update", "secret/rotation/app")
+
+
+async def upgraded_node(databases: FakeDatabases) -> CoreNode:
+    """Return a node whose secrets `old/app` and `old/admin` were last written before versioning was enabled."""
+    rig = await rotation_node(databases)
+    await rig.ask("update", "sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    await rig.ask("update", "old/admin", {"username": "root", "password": "master", "host": "db"})
+    await rig.ask("update", "old/app", {"username": "app", "password": "old", "host": "db"})
+    await rig.ask("update", "sys/mounts/old/tune", {"options": {"version": "2"}})
+    await rig.ask("update", "old/rotators/default", {"type": "postgresql", "hosts": ["db"], "admin": "admin"})
+    return rig
+
+
+async def test_administrator_secret_may_be_from_kv_version_1() -> None:
+    databases = FakeDatabases(app="old", root="master")
+    rig = await upgraded_node(databases)
+    await rig.ask("update", "old/rotation/app")
+    await rig.jobs.run_periodic(after_s=70)
+    assert (await rig.ask("read", "old/rotation/app"))["problem"] == ""
+    assert (await rig.ask("read", "old/data/app"))["data"]["password"] == databases.users["app_clone"]
+
+
+async def test_rotator_receives_no_other_secret_from_kv_version_1() -> None:
+    rig = await upgraded_node(FakeDatabases())
+    arn = "arn:aws:secretsmanager:us-west-2:000000000000:secret:"
+    await rig.ask("update", "old/rotation/app", {"known_as": f"{arn}app-{arn_suffix('')}", "immediately": False})
+    with pytest.raises(InvalidArgument, match="known_as"):
+        await rig.ask("update", "old/rotation/app", {"known_as": f"{arn}admin-{arn_suffix('')}"})

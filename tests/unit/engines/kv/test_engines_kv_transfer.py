@@ -438,3 +438,27 @@ async def test_move_keeps_mount_settings_that_override_those_of_the_secret(confi
     await rig.put("other/a", "4")
     assert await rig.value("other/a", 1) == "1"
     assert (await rig.ask("read", "other/metadata/a"))["delete_version_after"] == "1h0m0s"
+
+
+@pytest.mark.vault_mode(False)
+async def test_kv_version_1_secret_follows_the_max_versions_of_its_new_mount() -> None:
+    rig = await KvNode().bootstrap()
+    await rig.write("sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    await rig.write("old/a", {"v": "1"})
+    await rig.write("other/config", {"max_versions": 20})
+    await move(rig, "old/a", "other/a")
+    await rig.put("other/a", *map(str, range(2, 12)))
+    assert await rig.value("other/a", 1) == "1"
+
+
+async def test_move_after_upgrade_to_v2_keeps_the_version_id_and_can_be_repeated() -> None:
+    rig = await KvNode().bootstrap()
+    await rig.write("sys/mounts/old", {"type": "kv", "options": {"version": "1"}})
+    await rig.write("old/folder/a", {"v": "1"})
+    await rig.write("sys/mounts/old/tune", {"options": {"version": "2"}})
+    await rig.write("old/config", {"purge_protection": True, "recovery_window": "1h"})
+    before = await rig.ask("read", "old/metadata/folder/a", {"details": True})
+    for status in ("moved", "unchanged"):
+        response = await rig.write("sys/kv/move", {"source": "old/folder/", "destination": "other/"})
+        assert [result["status"] for result in response["results"]] == [status]
+    assert (await rig.ask("read", "other/metadata/a", {"details": True}))["stages"] == before["stages"]
