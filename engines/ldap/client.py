@@ -290,11 +290,10 @@ class _LdapRejected(NothingDone):
     """The directory rejected the operation. `code` is the LDAP result name."""
 
     def __init__(self, code: str) -> None:
-        super().__init__(
-            FailedPrecondition(
-                f"the directory rejected the operation ({code}): check the role and the permissions of binddn"
-            )
-        )
+        remedy = "check the role and the permissions of binddn"
+        if code == "referral":
+            remedy = "this server is a read-only replica or lacks the entry, so check url and the writable servers"
+        super().__init__(FailedPrecondition(f"the directory rejected the operation ({code}): {remedy}"))
         self.code = code
 
 

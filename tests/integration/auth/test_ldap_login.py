@@ -318,3 +318,12 @@ async def test_insecure_settings_are_diagnosed_or_forbidden(
     monkeypatch.setenv("_HOLDFAST_FORBID_INSECURE", "1")
     with pytest.raises(InvalidArgument, match=name):
         await node.ask("update", "auth/ldap/config", settings)
+
+
+async def test_a_bind_that_exceeds_the_time_limit_is_not_a_login(tmp_path: Path) -> None:
+    parent = f"ou=slow,{BASE}"
+    settings = f'moduleload retcode\noverlay retcode\nretcode-parent "{parent}"\nretcode-item "uid=ada" 3'
+    with slapd(tmp_path, settings) as server:
+        node = await node_with({"url": server.plain, "userdn": parent, "userattr": "uid"})
+        with pytest.raises(Unavailable):
+            await login(node, "ada", "wrong")

@@ -1,6 +1,7 @@
 """The LDAP engine with a real directory server."""
 
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 from unittest import mock
 
@@ -14,6 +15,7 @@ from support.node.obligations import listed_objects, work_for
 from support.samples.ldap import CREATION, DELETION
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 
+from holdfast.client.local import free_ports
 from holdfast.engines.ldap import LdapEngine, client, revocation
 from holdfast.engines.ldap.records import Config
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unavailable
@@ -449,3 +451,28 @@ async def test_a_new_dn_does_not_cause_the_skipped_first_rotation(directory: Sla
     dn = add_account(directory, "also-skipped")
     await rig.ask("update", "ldap/static-role/app", {"dn": dn})
     assert logs_in(directory, dn, "earlier")
+
+
+async def test_a_referral_from_a_read_only_replica_fails_every_change(tmp_path: Path) -> None:
+    ports = free_ports(2)
+    with slapd(tmp_path, ports=ports) as directory:
+        rig = await started(directory, web=ROLE)
+        await rig.ask("update", "ldap/static-role/ada", {"username": "ada", "rotation_period": "1h"})
+        await rig.ask("update", "ldap/library/team", {"service_account_names": "bob"})
+        leases = [
+            await rig.respond("read", "ldap/creds/web"),
+            await rig.respond("update", "ldap/library/team/check-out"),
+        ]
+    with (tmp_path / "slapd.conf").open("a") as settings:
+        settings.write(f"updatedn cn=replicator,{BASE}\nupdateref ldap://127.0.0.1:1\n")
+    with slapd(tmp_path, ports=ports) as replica:
+        for path in ("rotate-role/ada", "library/team/check-in", "rotate-root"):
+            with pytest.raises(FailedPrecondition, match="referral"):
+                await rig.ask("update", f"ldap/{path}")
+        with pytest.raises(FailedPrecondition, match="referral"):
+            await rig.ask("read", "ldap/creds/web")
+        for lease in leases:
+            with pytest.raises(FailedPrecondition):
+                await rig.ask("update", "sys/leases/revoke", {"lease_id": lease.lease_id, "sync": True})
+            assert await rig.ask("update", "sys/leases/lookup", {"lease_id": lease.lease_id})
+        assert logs_in(replica, f"uid=ada,{PEOPLE}", (await rig.ask("read", "ldap/static-cred/ada"))["password"])
