@@ -18,6 +18,7 @@ LIBRARY = "libgssapi_krb5.so.2"
 
 _CONTINUE = 1
 _INDEFINITE = 0xFFFFFFFF
+_INITIATE = 1
 _ACCEPT = 2
 _MECHANISM_ERROR = 2
 
@@ -47,6 +48,10 @@ class _Oid(ctypes.Structure):
         made = cls(len(dotted), ctypes.cast(c_char_p(dotted), c_void_p))
         made.kept = dotted
         return made
+
+
+class _OidSet(ctypes.Structure):
+    _fields_ = (("count", c_size_t), ("elements", POINTER(_Oid)))
 
 
 class _Pair(ctypes.Structure):
@@ -82,11 +87,46 @@ def _check(library: Any, major: int, minor: c_uint32) -> None:
     raise GssError(said or f"status {major:#x}")
 
 
-def token_for(service: str) -> bytes:
-    """Create a token for a service, such as HTTP/vault.example.com, from the user's ticket cache (kinit). Raises
-    GssError.
+def token_for(service: str, *, keytab: str = "", principal: str = "") -> bytes:
+    """Create a token for a service, such as HTTP/vault.example.com. Raises GssError.
+
+    keytab: has the client's key. Without it, the user's ticket cache (kinit) is used.
+    principal: the client, by default the keytab's first or the cache's own.
     """
     library = _library()
+    if not keytab and not principal:
+        return _create_token(library, service, None)
+    # The library prefers any cached ticket to a keytab, and caches the keytab's tickets, so use a private cache.
+    cache = f"MEMORY:{os.urandom(16).hex()}".encode()
+    pairs = (_Pair * 2)(_Pair(b"client_keytab", os.fsencode(keytab)), _Pair(b"ccache", cache))
+    store = byref(_Store(len(pairs), pairs)) if keytab else None
+    mechanisms = _OidSet(1, ctypes.pointer(_Oid.of(_SPNEGO)))
+    minor, name, credential = c_uint32(0), c_void_p(), c_void_p()
+    try:
+        if principal:
+            text, kind = _Buffer.of(principal.encode()), _Oid.of(_PRINCIPAL)
+            _check(library, library.gss_import_name(byref(minor), byref(text), byref(kind), byref(name)), minor)
+        major = library.gss_acquire_cred_from(
+            byref(minor), name, _INDEFINITE, byref(mechanisms), _INITIATE, store, byref(credential), None, None
+        )
+        _check(library, major, minor)
+        return _create_token(library, service, credential)
+    finally:
+        library.gss_release_cred(byref(minor), byref(credential))
+        library.gss_release_name(byref(minor), byref(name))
+        _destroy_cache(library, cache)
+
+
+def _destroy_cache(library: Any, name: bytes) -> None:
+    """Free a ticket cache in memory, which otherwise lasts as long as the process."""
+    context, cache = c_void_p(), c_void_p()
+    if library.krb5_init_context(byref(context)) == 0:
+        if library.krb5_cc_resolve(context, name, byref(cache)) == 0:
+            library.krb5_cc_destroy(context, cache)
+        library.krb5_free_context(context)
+
+
+def _create_token(library: Any, service: str, credential: c_void_p | None) -> bytes:
     minor, name, context = c_uint32(0), c_void_p(), c_void_p()
     said, kind, mechanism = _Buffer.of(service.encode()), _Oid.of(_PRINCIPAL), _Oid.of(_SPNEGO)
     try:
@@ -94,7 +134,7 @@ def token_for(service: str) -> bytes:
         token = _Buffer()
         major = library.gss_init_sec_context(
             byref(minor),
-            None,
+            credential,
             byref(context),
             name,
             byref(mechanism),

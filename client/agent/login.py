@@ -211,13 +211,18 @@ def _kerberos(login: Login, config: Config) -> tuple[str, dict[str, str]]:
     """Build a Kerberos login from the keytab or the ticket cache."""
     from holdfast.common.gssapi import GssError, token_for
 
-    for name, variable in (("keytab_path", "KRB5_CLIENT_KTNAME"), ("krb5conf_path", "KRB5_CONFIG")):
-        if config.get(name):
-            os.environ[variable] = str(config[name])  # read by the system's GSSAPI library
+    if config.get("krb5conf_path"):
+        os.environ["KRB5_CONFIG"] = str(config["krb5conf_path"])  # read by the system's GSSAPI library
+    principal = str(config.get("username") or "")
+    if principal and "@" not in principal and config.get("realm"):
+        principal = f"{principal}@{config['realm']}"
+    keytab = str(config.get("keytab_path") or "")
     try:
-        ticket = token_for(str(config.get("service", "")))
+        ticket = token_for(str(config.get("service", "")), keytab=keytab, principal=principal)
     except GssError as error:
-        raise LocalError(f"cannot get a Kerberos ticket for {login.method.mount}: {error}.", field="service") from None
+        hint = " Check that keytab_path or the ticket cache has the principal." if keytab or principal else ""
+        message = f"cannot get a Kerberos ticket for {login.method.mount}: {error}.{hint}"
+        raise LocalError(message, field="service") from None
     return "login", {"authorization": f"Negotiate {b64encode(ticket).decode()}"}
 
 
@@ -253,7 +258,7 @@ _METHODS: Mapping[str, _MethodType] = {
     "gcp": _MethodType(_gcp, ("credentials", "service_account", "project", "jwt_exp"), ("type", "role")),
     "github": _MethodType(_github, required=("token_file_path",)),
     "jwt": _BY_JWT,
-    "kerberos": _MethodType(_kerberos, ("service", "keytab_path", "krb5conf_path")),
+    "kerberos": _MethodType(_kerberos, ("service", "username", "realm", "keytab_path", "krb5conf_path")),
     "kubernetes": _MethodType(_kubernetes, ("role", "token_path")),
     "ldap": _BY_PASSWORD,
     "radius": _BY_PASSWORD,

@@ -1,4 +1,4 @@
-"""Corrections of AppRole, EC2, GitHub and RADIUS logins."""
+"""Corrections of AppRole, EC2, GitHub, Kerberos and RADIUS logins."""
 
 from holdfast.client.upgrade.checks import mounts
 from holdfast.client.upgrade.corrections.declaration import Correction
@@ -51,6 +51,15 @@ CORRECTIONS = (
         change="A login that GitHub throttles gets a 5xx status. It was rejected as if its token were invalid",
         action="",
         reason="safety",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="agent's Kerberos principal",
+        change="`holdfast agent` logs in with `keytab_path`, as `username` if that is set, and leaves the ticket cache"
+        " unchanged. **It logged in as whoever had a ticket in that cache**, or else as the keytab's first principal",
+        action="Check the user in the metadata of each agent's token, and revoke the tokens of other users. To use the"
+        " ticket cache, remove `keytab_path`",
+        reason="security",
         check="your clients and scripts",
     ),
     Correction(

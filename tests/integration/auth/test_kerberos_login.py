@@ -20,6 +20,9 @@ from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.servers.vault_server import vault_command
 
 from holdfast.auth.kerberos import USED_S, KerberosMethod
+from holdfast.client.agent.login import Login
+from holdfast.client.agent.settings import Method
+from holdfast.client.local_errors import LocalError
 from holdfast.common.gssapi import token_for
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Unauthenticated
 
@@ -143,6 +146,33 @@ def test_spnego_login_over_http(realm: Kerberos, running: Running, holdfast: Hol
     assert printed.returncode == 0, printed.stderr
     assert "staff" in printed.stdout
     assert PASSWORD not in printed.stdout
+
+
+def test_agent_logs_in_as_the_configured_principal(
+    realm: Kerberos, running: Running, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keytab = str(tmp_path / "keytab")
+    for name in ("web", "batch"):
+        realm.run("kadmin.local", stdin=f"addprinc -randkey {name}\nktadd -k {keytab} {name}\n")
+    with running.client() as client:
+        client.logical.write("sys/auth/machines", {"type": "kerberos"})
+        client.logical.write("auth/machines/config", config(realm))
+
+    def user_of(**settings: str) -> str:
+        method = Method("kerberos", "machines", config={"service": SERVICE, **settings})
+        return str(Login(method, running.config()).log_in()["metadata"]["user"])
+
+    assert user_of(keytab_path=keytab) == "web", "the ticket cache has ada's ticket"
+    assert user_of(keytab_path=keytab, username="batch", realm="EXAMPLE.COM") == "batch"
+    assert user_of(keytab_path=keytab, username="web") == "web"
+    assert user_of() == user_of(username="ada") == "ada"
+    for wrong in ({"keytab_path": f"{keytab}.absent"}, {"keytab_path": keytab, "username": "ada"}, {"username": "web"}):
+        with pytest.raises(LocalError, match="cannot get a Kerberos ticket"):
+            user_of(**wrong)
+    cache = tmp_path / "tickets"
+    monkeypatch.setenv("KRB5CCNAME", f"FILE:{cache}")
+    assert user_of(keytab_path=keytab) == "web"
+    assert not cache.exists(), "other programs would use the agent's tickets"
 
 
 async def test_replay_is_rejected_after_the_clock_steps_back(realm: Kerberos) -> None:
