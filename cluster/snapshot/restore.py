@@ -265,7 +265,9 @@ class Restorer:
                 f"{problem}; nothing was changed. To restore it anyway, with its own keys, add -force: all"
                 " nodes are then sealed, and must be unsealed with the snapshot's key shares"
             )
-        return _Plan(replace_keys=bool(problem))
+        if problem:
+            return _Plan(replace_keys=True)
+        return _Plan(retained=self._retain_again(head.keyring, head.retained))
 
     def _can_retain_keys(self, head: Head) -> bool:
         """Return whether a snapshot is this cluster's own, and its data keys can be added to the current ones."""
@@ -314,7 +316,7 @@ class Restorer:
                 " identity and its unseal keys"
             )
         if covered:
-            return _Plan(merge=True)
+            return _Plan(merge=True, retained=self._retain_again(theirs, older))
         level_of(seal).require(FeatureLevel.V0_3, f"Restoring a snapshot of {name} with data keys that were dropped")
         return _Plan(merge=True, retained=self._retain((theirs, *older)))
 
@@ -328,6 +330,21 @@ class Restorer:
             with suppress(Corruption):  # as in `Keyring.unwrap`, such a keyring adds no key
                 puts.append(retention_put(self._seal.rewrap_keyring(wrapped)))
         return tuple(puts)
+
+    def _retain_again(self, keyring: bytes, older: Sequence[bytes]) -> tuple[Put, ...]:
+        """Like `_retain`, for a snapshot whose keys this cluster has. Empty if they are all in the current keyring.
+
+        A keyring that is already retained may be under a wrapping key that a secondary lacks.
+        """
+        if not compatibility.applies_restore_overrides(self._raft.state.feature_level):
+            return ()
+        (stored,) = self._raft.state.values([KEYRING_KEY])
+        assert stored is not None, "its keys were compared"
+        with (
+            closing(self._seal.open_keyring(stored, ())) as current,
+            closing(self._seal.open_keyring(keyring, older)) as earlier,
+        ):
+            return () if current.covers(earlier) else self._retain((keyring, *older))
 
     def _with_revocations(self, restoration: Restoration, head: Head) -> Restoration:
         """Return the restore entry's payload, amended so that restoring the snapshot's keys revives no revoked

@@ -44,6 +44,33 @@ async def test_dropped_data_keys_reach_a_secondary_that_joined_after_a_root_key_
         assert await london.get("shared/x") == b"night"
 
 
+@pytest.mark.parametrize("saved_by", ["London", "Paris"])
+@virtual
+async def test_keys_that_only_the_promoted_cluster_retains_reach_a_later_secondary(
+    saved_by: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("holdfast.cluster.seal.retirement.REQUESTS_GONE_MS", 10**9)
+    async with clusters("London", "Paris", "Rome", keys=True) as (london, paris, rome):
+        await london.put("shared/x", b"night")
+        await paris.follow(london)
+        file = await save(london if saved_by == "London" else paris)
+        await london.put("shared/x", b"damaged")
+        await london.hears_from_secondaries()
+        await london.drop_old_terms()
+        await london.rotate_root_key()
+        await rome.follow(london, Mode.PERFORMANCE)
+        await paris.catch_up(london)
+        await until(lambda: paris.parts["a"].state_tracker.current.siblings, "Paris learns of Rome")
+        await paris.promote()
+        await rome.catch_up(paris)
+
+        assert not (await restore(paris, file, tmp_path)).keys_replaced
+        paris.seal.seal("Rome copies the records before they are re-encrypted")
+        await rome.catch_up(paris)
+        assert await rome.get("shared/x") == b"night"
+        await rome.decrypt_everything()
+
+
 @virtual
 async def test_snapshot_with_later_key_terms_stays_readable_through_further_rotations(tmp_path: Path) -> None:
     async with clusters("London", keys=True) as (london,):
