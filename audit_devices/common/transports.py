@@ -38,7 +38,8 @@ class Streams:
             return False
         await self.close()
         reader, self._writer = await self._open(timeout_s)
-        self._writer.transport.set_write_buffer_limits(high=0)  # `drain` returns only once the kernel has everything
+        # `drain` returns only once the buffer is empty. A TLS transport pauses at the limit, and a plain one above it.
+        self._writer.transport.set_write_buffer_limits(high=1 if self._tls else 0, low=0)
         self._watch = asyncio.create_task(_read_to_the_end(reader))
         return True
 

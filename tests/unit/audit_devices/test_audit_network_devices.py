@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import uvloop
 
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
@@ -64,8 +65,8 @@ class Receiver:
         self._server: asyncio.Server | None = None
         self._writers: list[asyncio.StreamWriter] = []
 
-    async def start(self) -> None:
-        self._server = await asyncio.start_server(self._take, "127.0.0.1", self.port)
+    async def start(self, tls: ssl.SSLContext | None = None) -> None:
+        self._server = await asyncio.start_server(self._take, "127.0.0.1", self.port, ssl=tls)
 
     async def _take(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._writers.append(writer)
@@ -208,6 +209,33 @@ async def test_syslog_over_tcp_is_rfc_5424_counted_in_octets() -> None:
     assert fields[0] == f"<{19 * 8 + 6}>1"
     assert (fields[3], fields[4], fields[5]) == ("vault-like", "node_one", "audit")
     assert json.loads(line)["n"] == 1
+
+
+@pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])
+@pytest.mark.parametrize("scheme", ["tcp", "tls"])
+def test_syslog_stream_delivers_consecutive_entries_once(tmp_path: Path, scheme: str, run_loop: Any) -> None:
+    tmp_path.chmod(0o700)
+    create_ca(tmp_path, "test")
+    issued = issue_node(tmp_path, "node-1", [], ["127.0.0.1"])
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(issued.cert_file, issued.key_file)
+
+    async def main() -> bytes:
+        receiver = Receiver()
+        await receiver.start(tls if scheme == "tls" else None)
+        options = {"address": f"{scheme}://127.0.0.1:{receiver.port}"}
+        if scheme == "tls":
+            options["ca_file"] = str(tmp_path / "ca.crt")
+        sink = await SyslogDevice().open(options, chain(), node_id="node-1")
+        try:
+            for number in range(10):
+                await sink.write(entry(number, number * 7000))
+            return await receiver.holds(10, b"}}")
+        finally:
+            await sink.close()
+            await receiver.stop()
+
+    assert numbers(run_loop(main()).replace(b"}}", b"}}\n")) == list(range(10))
 
 
 async def test_a_long_entry_is_sent_to_syslog_without_its_data(tmp_path: Path) -> None:
