@@ -157,7 +157,7 @@ class Connections:
     def close(self, config: Config | None) -> None:
         """End the process of a connection's binary plugin, if there is one. The next use starts another."""
         if config is not None and config.binary is not None:
-            self.plugins.processes.retire(config.binary.mount_uuid, config.binary.connection)
+            self.plugins.processes.restart(config.binary.mount_uuid, config.binary.connection)
 
     async def set_expiration(
         self, config: Config, username: str, expires: datetime, statements: Sequence[str], until: Deadline

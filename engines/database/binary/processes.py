@@ -50,6 +50,8 @@ class Processes:
         self.host = host
         self._current: dict[tuple[str, str], tuple[_Process, asyncio.TimerHandle]] = {}
         self._calls = Counter[_Process]()
+        self._restarts = Counter[tuple[str, str]]()
+        """How often each connection was restarted during a call. It is part of the key of its processes."""
         self._trials = itertools.count()
 
     async def initialize(self, config: Config, until: Deadline, *, verify: bool) -> dict[str, Any]:
@@ -75,6 +77,12 @@ class Processes:
                     self.retire(*owner)
                 raise
 
+    def restart(self, mount_uuid: str, connection: str) -> None:
+        """Give a connection's next call a new process, even if the present one is still busy."""
+        if any(process[:2] == (mount_uuid, connection) for process in self._calls):
+            self._restarts[mount_uuid, connection] += 1
+        self.retire(mount_uuid, connection)
+
     def retire(self, mount_uuid: str, connection: str) -> None:
         """End a connection's process once it is idle."""
         if current := self._current.pop((mount_uuid, connection), None):
@@ -86,7 +94,10 @@ class Processes:
         self, config: Config, until: Deadline, stack: contextlib.ExitStack, *, verify: bool, trial: str = ""
     ) -> tuple[_Process, Connection, pb.DatabaseSetup]:
         """Return a process that runs at least until `stack` closes. During a root rotation, try both passwords."""
-        candidates, errors = dict(_candidates(config, verify=verify, trial=trial)), []
+        assert config.binary is not None
+        restarts = self._restarts[config.binary.mount_uuid, config.binary.connection]
+        candidates = dict(_candidates(config, verify=verify, suffix=f"/{restarts}{trial}"))
+        errors = []
         for process in sorted(candidates, key=self._is_current, reverse=True):
             self._calls[process] += 1
             stack.callback(self._release, process)
@@ -130,12 +141,12 @@ class Processes:
             self.host.release(process.mount_uuid, process.key)
 
 
-def _candidates(config: Config, *, verify: bool, trial: str) -> Iterator[tuple[_Process, pb.DatabaseSetup]]:
+def _candidates(config: Config, *, verify: bool, suffix: str) -> Iterator[tuple[_Process, pb.DatabaseSetup]]:
     assert config.binary is not None
     for password in config.target.passwords:
         sent = config.settings | ({"password": password} if password else {})
         digest = hashlib.sha256(msgspec.msgpack.encode((config.plugin_name, config.binary, sent, verify))).hexdigest()
-        process = _Process(config.binary.mount_uuid, config.binary.connection, digest + trial)
+        process = _Process(config.binary.mount_uuid, config.binary.connection, digest + suffix)
         yield process, pb.DatabaseSetup(details=details.to_struct(sent), verify=verify)
 
 

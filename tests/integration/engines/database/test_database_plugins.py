@@ -192,6 +192,28 @@ def test_user_is_deleted_if_its_lease_cannot_be_confirmed(api, running, tmp_path
     eventually(lambda: not database.dynamic_users, "the user is deleted")
 
 
+def test_reload_of_a_busy_connection_runs_the_pinned_version(api, running, tmp_path):
+    pin = f"sys/plugins/pins/database/{VERSIONED}"
+    database = mount(api, "busy", tmp_path / "users", VERSIONED, plugin_version="v1.0.0")
+
+    def create_user():
+        with closing(Api.of_cluster(running)) as other:
+            return other.read("busy/creds/r")["username"]
+
+    try:
+        with ThreadPoolExecutor() as pool, database.failing("pause-new"):
+            pool.submit(create_user)
+            eventually(lambda: database.dynamic_users, "the first call is in progress")
+            api.write(pin, version="v1.1.0")
+            api.write(f"busy/reload/{VERSIONED}")
+            after = pool.submit(create_user)
+            eventually(lambda: len(database.dynamic_users) == 2, "another process runs the second call")
+    finally:
+        api.call("DELETE", pin)
+    name = after.result()
+    assert database.users[name]["version"] == "v1.1.0"
+
+
 def test_crash_during_creation_is_logged_and_the_plugin_restarts(api, running, tmp_path):
     database = mount(api, "crash", tmp_path / "users")
     with database.failing("crash-new"):
