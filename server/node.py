@@ -689,6 +689,7 @@ class Node:
                 api_scheme=self._config.api.scheme,
                 query_member=self._statuses.query,
                 like_vault=self._like_vault,
+                drain_plugins=self._plugin_host.drained,
             ).mounts(),
             *self._snapshots.mounts(),
             *kv_mounts(self._snapshots.loaded, PathFilters(self._replication, consensus, self._barrier).check_transfer),
@@ -999,7 +1000,8 @@ class Node:
             status = self._consensus.status()
             if status.role is not Role.LEADER or len(status.peers) < 2:
                 return
-            successor = await self._consensus.transfer_leadership(timeout_s=TRANSFER_TIMEOUT_S)
+            async with self._plugin_host.drained():
+                successor = await self._consensus.transfer_leadership(timeout_s=TRANSFER_TIMEOUT_S)
             log.info("handed leadership on", leader_id=successor)
         except HoldfastError as error:  # Unavailable if the node is stopped before it has started
             log.info("leadership was not handed on; the others will elect", reason=error.reason)

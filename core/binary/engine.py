@@ -20,7 +20,7 @@ from holdfast.core.plugin.context import Compute, run_without_thread
 from holdfast.core.plugin.leasing import BINARY_PRIVATE_BYTES_MAX, ImportedLease, LeaseContext, RenewalRejected
 from holdfast.core.request import Login, NewLease
 from holdfast.core.tokens.entries import TokenEntry
-from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, OutcomeUnknown, Unavailable
+from holdfast.proto.errors import FailedPrecondition, Fatal, HoldfastError, NotLeader, OutcomeUnknown, Unavailable
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 
 ROLLBACK_S = 60.0
@@ -181,7 +181,11 @@ async def _once(
     calls: list[asyncio.Task[pb.BackendReply]] = await compute(run_without_thread, _new_list, name)
     if not calls:
         calls.append(asyncio.create_task(call()))
-    return await calls[0]
+    try:
+        return await calls[0]
+    except NotLeader:  # the plugin was not called
+        calls.clear()
+        raise
 
 
 def _new_list(name: str) -> list[Any]:  # noqa: ARG001  (the key under which the list is memoized)

@@ -31,7 +31,16 @@ from holdfast.core.plugin.removals import RemovalWaits
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.vault_mode.state import is_vault_mode
-from holdfast.proto.errors import Cancelled, Fatal, HoldfastError, NotAttempted, Rejected, Sealed, Unreachable
+from holdfast.proto.errors import (
+    Cancelled,
+    Fatal,
+    HoldfastError,
+    NotAttempted,
+    NotLeader,
+    Rejected,
+    Sealed,
+    Unreachable,
+)
 from holdfast.storage.transaction import Transaction
 
 C = TypeVar("C")
@@ -123,14 +132,14 @@ class LeaseHooks:
     async def renew(
         self, txn: Transaction, entry: LeaseEntry, now: datetime, increment_s: int, compute: Compute = inline
     ) -> NewLease | None:
-        """Renew a lease's secret and return the new terms, if any. Raises RenewalRejected, and as `revoke` does."""
+        """Renew a lease's secret and return any new terms. Raises RenewalRejected, NotLeader, and as `revoke` does."""
         renew = self._engine(entry).renew
         if renew is None:
             return None
         context = replace(
             self._context(txn, entry, now, increment_s), vault_mode=await is_vault_mode(txn), compute=compute
         )
-        terms = await self._call(renew, context, txn, entry, (RenewalRejected,), is_revocation=False)
+        terms = await self._call(renew, context, txn, entry, (RenewalRejected, NotLeader), is_revocation=False)
         if terms is not None and not isinstance(terms, NewLease):
             raise EngineFailed("TypeError")
         return terms

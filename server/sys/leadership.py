@@ -7,6 +7,7 @@ import os
 import platform
 import shutil
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ class LeadershipPaths:
 
     folder: the node's data folder. api_scheme: the scheme that this node advertises, which is assumed for all nodes.
     query_member: returns a member's own status, or None if it is unknown.
+    drain_plugins: returns a block in which no binary plugin has a call in progress.
     """
 
     def __init__(
@@ -38,7 +40,9 @@ class LeadershipPaths:
         api_scheme: str = "https",
         query_member: Callable[[str], Awaitable[MemberStatus | None]] | None = None,
         like_vault: LikeVault = never_like_vault,
+        drain_plugins: Callable[[], AbstractAsyncContextManager[None]] = nullcontext,
     ) -> None:
+        self._drain_plugins = drain_plugins
         self._like_vault = like_vault
         self._query_member = query_member
         self._api_scheme = api_scheme
@@ -123,7 +127,9 @@ class LeadershipPaths:
         status = self._consensus.status()
         if all(peer.member.node_id == status.node_id for peer in status.peers) and await self._like_vault(ctx):
             return Response()  # a single Vault node steps down and is elected again
-        return Response(data={"new_leader_id": await self._consensus.transfer_leadership(timeout_s=ctx.timeout_s)})
+        async with self._drain_plugins():
+            successor = await self._consensus.transfer_leadership(timeout_s=ctx.timeout_s)
+        return Response(data={"new_leader_id": successor})
 
     async def _host(self, ctx: ActionContext) -> Response:
         disk, load = shutil.disk_usage(self._folder), os.getloadavg()

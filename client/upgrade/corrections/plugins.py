@@ -19,6 +19,22 @@ CORRECTIONS = (
         check="the requests that you send",
     ),
     Correction(
+        area="step-downs with binary plugins",
+        change="A leader that steps down or is stopped first waits up to 5 s for its plugins' calls. It used to end"
+        " them, which could leave a credential without a lease",
+        action="If the log has `database_user_unknown` or `plugin_secret_not_revoked`, delete those credentials",
+        reason="safety",
+        check="the credentials in your plugins' external systems",
+    ),
+    Correction(
+        area="reloads of busy database plugins",
+        change="`reset/NAME` and `reload/PLUGIN` start a new process even if a call is in progress. The old version"
+        " used to keep running",
+        action="",
+        reason="safety",
+        check="the requests that you send",
+    ),
+    Correction(
         area="leases of disabled plugin mounts",
         change="If the plugin version that issued a disabled mount's lease is deregistered, the default version revokes"
         " it. The revocation used to fail",

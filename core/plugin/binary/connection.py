@@ -138,9 +138,9 @@ class Connection:
         finally:
             self._holds -= 1
 
-    async def finish_calls(self) -> None:
-        """Wait until the process is not busy, for at most DRAIN_S."""
-        until = time.monotonic() + DRAIN_S
+    async def finish_calls(self, timeout_s: float = DRAIN_S) -> None:
+        """Wait until the process is not busy, for at most `timeout_s`."""
+        until = time.monotonic() + timeout_s
         while self.is_busy and time.monotonic() < until:  # noqa: ASYNC110 - an event would cost every call
             await asyncio.sleep(0.02)
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import math
 import time
 import weakref
-from collections.abc import Awaitable, Callable, Hashable
+from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, cast
 
@@ -29,6 +30,10 @@ BACKOFF_S_MIN, BACKOFF_S_MAX = 1.0, 60.0
 """The delay before a restart. There is none after a first failure, and it doubles with each further one."""
 STABLE_S = 60.0
 """A process that fails after running this long counts as a first failure."""
+TRANSFER_DRAIN_S = 5.0
+"""How long a planned transfer of the leadership waits for the calls in progress. It is part of a node's shutdown."""
+_RESULTS_S = 0.25
+"""The further time in which their requests store the results, such as the name of a database user."""
 
 
 T = TypeVar("T")
@@ -85,6 +90,7 @@ class PluginHost:
         self._tasks: set[asyncio.Task[None]] = set()
         self._executables: weakref.WeakValueDictionary[str, Executable] = weakref.WeakValueDictionary()
         self._copying = asyncio.Semaphore(2)
+        self._draining = asyncio.Lock()
         self._is_stopped = False
 
     def lookup(self, kind: str, name: str, version: str = "") -> Entry | None:
@@ -113,6 +119,9 @@ class PluginHost:
         Raises FailedPrecondition if the plugin cannot be started, Unavailable during the backoff after a failure, and
         the errors of `check` and `setup`.
         """
+        if self._draining.locked():
+            async with self._draining:
+                pass
         plugin, now = (kind, name, version), time.monotonic()
         generation = self._generation(mount_uuid, plugin)
         slot = self._slots.get((mount_uuid, key))
@@ -124,7 +133,24 @@ class PluginHost:
             slot = self._slots[mount_uuid, key] = _Slot(plugin, generation, now)
         slot.used_at = now
         ready = slot.ready or self._start(slot, setup)
-        return cast("T", ready.result() if ready.done() else await asyncio.shield(ready))
+        if ready.done():
+            return cast("T", ready.result())
+        result = await asyncio.shield(ready)
+        if self._draining.locked():
+            return await self.connect(mount_uuid, kind, name, version, setup, key=key)
+        return cast("T", result)
+
+    @contextlib.asynccontextmanager
+    async def drained(self) -> AsyncIterator[None]:
+        """Let the calls in progress finish, and hold new ones until the block ends. Transfer the leadership in it.
+
+        A plugin that is ended during a call may have changed an external system without storing the result.
+        """
+        async with self._draining:
+            if connections := [slot.connection for slot in self._slots.values() if slot.connection is not None]:
+                await asyncio.gather(*(connection.finish_calls(TRANSFER_DRAIN_S) for connection in connections))
+                await asyncio.sleep(_RESULTS_S)
+            yield
 
     def release(self, mount_uuid: str, key: str | None = None) -> None:
         """End a process of a mount or, without a key, all of them."""

@@ -27,12 +27,13 @@ from holdfast.core.imports.state import STATE_PATH
 from holdfast.core.leases import unmounting
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.mounts.plugin_help import DESCRIPTION_NAME
-from holdfast.core.plugin.binary import catalog, connection
+from holdfast.core.plugin.binary import catalog, connection, host
 from holdfast.core.plugin.binary.host import PluginHost, Settings
 from holdfast.proto.errors import (
     AuditFailed,
     FailedPrecondition,
     InvalidArgument,
+    NotLeader,
     OutcomeUnknown,
     Overloaded,
     Unauthenticated,
@@ -459,6 +460,35 @@ async def test_reload_lets_a_request_in_progress_finish(rig):
     rig.before_proposal(1, reload_and_read)
     assert await rig.ask("update", "s/counter") == {"stored": 1, "process": 1}
     assert await later[0] == {"stored": 2, "process": 1}
+
+
+@started
+async def test_leadership_transfer_waits_for_a_request_and_holds_later_ones(rig, monkeypatch):
+    async def transfer():
+        async with rig.host.drained():
+            leases = (await rig.ask("read", "sys/leases/count", {"type": "all"}))["lease_count"]
+            rig.host.end_all()
+            return leases
+
+    async def begin_transfer():
+        tasks.extend(map(asyncio.ensure_future, (transfer(), rig.ask("update", "s/counter"))))
+        await asyncio.sleep(0)
+
+    monkeypatch.setattr(host, "TRANSFER_DRAIN_S", 60)
+    monkeypatch.setattr(host, "_RESULTS_S", 0)
+    await rig.ask("update", "s/counter")
+    tasks = []
+    rig.before_proposal(1, begin_transfer)
+    await rig.ask("read", "s/creds/web")
+    assert await asyncio.gather(*tasks) == [1, {"stored": 2, "process": 1}]
+
+
+@started
+async def test_renewal_that_a_leader_change_stops_is_retried(rig):
+    secret = await rig.node.core.handle(rig.node.request("read", "s/creds/web"))
+    with patch.object(rig.host, "_check", side_effect=[NotLeader("this node is not the leader"), 1]):
+        await rig.ask("update", "sys/leases/renew", {"lease_id": secret.lease_id})
+    assert (await rig.ask("read", f"s/issued/{secret.data['id']}"))["renewals"] == 1
 
 
 @pytest.mark.parametrize("cause", ["seal", "reload", "unmount"])
