@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 from holdfast.audit_devices.common.delivery import BatchRejected, Sender
 from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destinations
-from holdfast.audit_devices.common.options import tls_context, write_timeout_s
+from holdfast.audit_devices.common.options import reload_tls_context, tls_context, write_timeout_s
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text
@@ -138,6 +138,7 @@ class _Posts:
         if self._connection is not None and not self._connection.has_moved:
             return False
         await self.close()
+        self._context = await reload_tls_context(self._context, self._settings.ca_file)
         connection = http.Connection(self._settings.uri, tls=self._context, proxy=node_proxy())
         self._connection, self._thread = connection, ThreadPoolExecutor(1, thread_name_prefix="audit-http")
         try:

@@ -120,7 +120,7 @@ class _Settings:
             datagrams = Datagrams((self.host, self.port), message)
             return Sender(datagrams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
         tls = tls_context(self.ca_file) if self.kind == "tls" else None
-        streams = Streams((self.host, self.port), lambda line: _counted(message(line)), tls)
+        streams = Streams((self.host, self.port), lambda line: _counted(message(line)), tls, self.ca_file)
         return Sender(streams, chain, timeout_s=self.timeout_s, line_bytes_max=LINE_BYTES_MAX)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import ssl
 from pathlib import Path
 
@@ -50,3 +51,11 @@ def tls_context(ca_file: str) -> ssl.SSLContext:
         raise FailedPrecondition("ca_file cannot be read on this node, or contains no certificate") from None
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     return context
+
+
+async def reload_tls_context(context: ssl.SSLContext | None, ca_file: str) -> ssl.SSLContext | None:
+    """Return a context with the file's current CAs, or the given one if there is no readable file."""
+    try:
+        return await asyncio.to_thread(tls_context, ca_file) if ca_file else context
+    except FailedPrecondition:
+        return context

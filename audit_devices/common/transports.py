@@ -9,6 +9,7 @@ import ssl
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from holdfast.audit_devices.common.options import reload_tls_context
 from holdfast.common.network.connect import connect_first, tls_handshake, verifies_name
 from holdfast.common.network.race import socket_address
 from holdfast.common.network.resolver import SERVER_NAMES, Resolved
@@ -22,11 +23,15 @@ class Streams:
 
     target: a TCP host and port, or the path of a Unix socket.
     frame: converts a line to the bytes to send.
+    ca_file: the CAs of `tls`, which are read again for each connection.
     """
 
-    def __init__(self, target: tuple[str, int] | str, frame: Framing, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(
+        self, target: tuple[str, int] | str, frame: Framing, tls: ssl.SSLContext | None = None, ca_file: str = ""
+    ) -> None:
         self._target = target
         self._tls = tls
+        self._ca_file = ca_file
         self._address = ""
         self._frame = frame
         self._writer: asyncio.StreamWriter | None = None
@@ -37,6 +42,7 @@ class Streams:
         if self._watch is not None and not self._watch.done() and not _has_moved(self._target, self._address):
             return False
         await self.close()
+        self._tls = await reload_tls_context(self._tls, self._ca_file)
         reader, self._writer = await self._open(timeout_s)
         # `drain` returns only once the buffer is empty. A TLS transport pauses at the limit, and a plain one above it.
         self._writer.transport.set_write_buffer_limits(high=1 if self._tls else 0, low=0)

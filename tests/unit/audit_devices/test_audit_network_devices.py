@@ -391,6 +391,41 @@ def test_http_authorization_is_reloaded_after_rejection(tmp_path: Path) -> None:
         assert numbers(b"\n".join(made.kept)) == [1, 3]
 
 
+@pytest.mark.parametrize("kind", ["syslog", "http"])
+async def test_new_connection_trusts_the_current_ca_file(tmp_path: Path, kind: str) -> None:
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    ca_file = tmp_path / "trusted.pem"
+
+    def replace_ca(name: str) -> None:
+        directory = tmp_path / name
+        directory.mkdir(0o700)
+        create_ca(directory, name)
+        issued = issue_node(directory, "node-1", [], ["127.0.0.1"])
+        tls.load_cert_chain(issued.cert_file, issued.key_file)
+        ca_file.write_bytes((directory / "ca.crt").read_bytes())
+
+    replace_ca("first")
+    receiver = Receiver()
+    await receiver.start(tls)
+    with collector(tls=tls) as server:
+        device = HttpDevice() if kind == "http" else SyslogDevice()
+        options = {"uri": server.uri} if kind == "http" else {"address": f"tls://127.0.0.1:{receiver.port}"}
+        sink: Any = await device.open(options | {"ca_file": str(ca_file)}, chain(), node_id="node-1")
+        try:
+            await sink.write(entry(0))
+            for number, change in enumerate((lambda: replace_ca("second"), ca_file.unlink), 1):
+                await sink._transport.close()
+                change()
+                await sink.write(entry(number))
+            if kind == "syslog":
+                await receiver.holds(1, b'"n": 2')
+            else:
+                assert numbers(b"\n".join(server.kept)) == [0, 1, 2]
+        finally:
+            await sink.close()
+            await receiver.stop()
+
+
 def test_http_unacknowledged_lines_are_resent_unchanged(tmp_path: Path) -> None:
     answers = [200, 503, 503]
 
