@@ -64,13 +64,13 @@ class Connection(ldap3.Connection):
         return self._require_success(super().bind(*args, **kwargs))
 
     def add(self, *args: Any, **kwargs: Any) -> bool:
-        return self._require_success(super().add(*args, **kwargs))
+        return self._require_success(super().add(*args, **kwargs))  # type: ignore[no-untyped-call]
 
     def delete(self, *args: Any, **kwargs: Any) -> bool:
-        return self._require_success(super().delete(*args, **kwargs))
+        return self._require_success(super().delete(*args, **kwargs))  # type: ignore[no-untyped-call]
 
     def modify(self, *args: Any, **kwargs: Any) -> bool:
-        return self._require_success(super().modify(*args, **kwargs))
+        return self._require_success(super().modify(*args, **kwargs))  # type: ignore[no-untyped-call]
 
     def _require_success(self, succeeded: object) -> bool:
         if not succeeded:
