@@ -143,7 +143,8 @@ class AwsMethod:
     period_s = 60.0
 
     def __init__(self) -> None:
-        self._swept, self._next_sweep = "", 0.0
+        self._sweeps: dict[str, tuple[str, float]] = {}
+        """The cursor of the running tidy and the time of the next, by the mount's storage prefix."""
 
     type = "aws"
     presentation = EnginePresentation(
@@ -250,10 +251,12 @@ class AwsMethod:
         if not context.may_purge:
             return False
         now = context.now.timestamp()
-        if self._swept or now >= self._next_sweep or is_ahead(self._next_sweep, now + _SWEEP_PERIOD_S):
-            self._next_sweep = now + _SWEEP_PERIOD_S
-            self._swept = await tidy.sweep(context, view, self._swept)
-        return bool(self._swept)
+        mount = getattr(view, "prefix", "")  # one instance serves all mounts
+        cursor, due_s = self._sweeps.get(mount, ("", 0.0))
+        if cursor or now >= due_s or is_ahead(due_s, now + _SWEEP_PERIOD_S):
+            cursor = await tidy.sweep(context, view, cursor)
+            self._sweeps[mount] = (cursor, now + _SWEEP_PERIOD_S)
+        return bool(cursor)
 
 
 async def _login(ctx: HandlerContext, view: StorageView) -> Login:

@@ -10,7 +10,7 @@ from botocore import exceptions
 from cryptography import x509
 from support.core_node import CoreNode
 
-from holdfast.auth.aws import api, configuration, documents, signed_request
+from holdfast.auth.aws import api, configuration, documents, instances, signed_request
 from holdfast.auth.aws.engine import AwsMethod
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.proto.errors import (
@@ -198,6 +198,24 @@ async def test_tidy_removes_only_entries_that_expired_before_the_safety_buffer()
     await node.ask("update", "auth/aws/tidy/identity-whitelist", {"safety_buffer": 60})
     with pytest.raises(NotFound):
         await node.ask("read", "auth/aws/identity-accesslist/i-1")
+
+
+async def test_periodic_tidy_serves_every_mount(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(instances, "SWEPT_AT_ONCE", 1)
+    node = await node_with(EC2, max_lease_ttl="1h")
+    await login(node)
+    await node.ask("update", "sys/auth/other", {"type": "aws", "config": {"max_lease_ttl": "1h"}})
+    client = {"endpoint": "http://127.0.0.1:1", "access_key": "x", "secret_key": "x"}
+    await node.ask("update", "auth/other/config/client", client)
+    await node.ask("update", "auth/other/role/web", EC2)
+    await node.auth("auth/other/login", {"role": "web", "pkcs7": "x"}, token="")
+    node.time += 7200
+    work = node.periodic_work(AwsMethod())
+    while await work.step():
+        pass
+    for mount in ("aws", "other"):
+        with pytest.raises(NotFound):
+            await node.ask("read", f"auth/{mount}/identity-accesslist/i-1")
 
 
 @pytest.mark.parametrize(
