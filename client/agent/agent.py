@@ -171,7 +171,7 @@ class Agent:
         self._commands = Commands(settings.templates, self._command_environment, self._wakeup.set)
         self._needs_certificate = settings.skip_verify
         self._child = None if settings.program is None else Child(settings.program, environment, self._wakeup.set)
-        self._token = OwnToken(self._log_in if self._login else None, backoff, clock, self._wakeup.set)
+        self._token = OwnToken(self._log_in if self._login else None, self._renew, backoff, clock, self._wakeup.set)
         self._rejected_token: str | None = None
         self._has_token = False
         """The token was usable in the last iteration. Nothing is requested or rendered without one."""
@@ -604,6 +604,11 @@ class Agent:
     def _log_in(self) -> Mapping[str, Any]:
         assert self._login is not None
         return self._login.log_in(self._client_config if self._settings.skip_verify else None)
+
+    def _renew(self, client: Client) -> Mapping[str, Any]:
+        if self._login is None or not self._login.has_own_certificate:
+            return client.logical.write("auth/token/renew-self").auth or {}
+        return self._login.renew(client.token, self._client_config if self._settings.skip_verify else None).auth or {}
 
     def _use_token(self, token: str) -> None:
         assert self._login is not None

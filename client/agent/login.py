@@ -56,12 +56,17 @@ class Login:
             raise LocalError(f"auto_auth.method: {method.type} needs {' and '.join(missing)}.", field="config")
         self.use(config)
 
+    @property
+    def has_own_certificate(self) -> bool:
+        """Whether logins present another client certificate than the agent's other requests."""
+        return self.method.type == "cert" and "client_cert" in self.method.config
+
     def use(self, config: ClientConfig) -> None:
         """Log in at this cluster from now on."""
         method = self.method
         namespace = method.namespace.strip("/") or config.namespace
         self._config = dataclasses.replace(config, token="", namespace=namespace, wrap_ttl_s=0)
-        if method.type == "cert" and "client_cert" in method.config:
+        if self.has_own_certificate:
             files: dict[str, Any] = {
                 "client_cert_file": Path(method.config["client_cert"]),
                 "client_key_file": Path(method.config.get("client_key", "")),
@@ -73,14 +78,7 @@ class Login:
         """Log in and return the response's `auth` object. Raises HoldfastError.
 
         node: has the address and the trusted certificate to use from now on, instead of the configured ones."""
-        if node is not None:
-            self._config = dataclasses.replace(
-                self._config,
-                addresses=node.addresses,
-                ca_file=node.ca_file,
-                ca_data=node.ca_data,
-                tls_server_name=node.tls_server_name,
-            )
+        self._use_node(node)
         path, data = self._data(self, self.method.config)
         with Client(self._config) as client:
             if self.method.type == "token_file":
@@ -93,6 +91,22 @@ class Login:
                 }
             response = client.logical.write(f"auth/{self.method.mount}/{path}", data)
             return _token_of(response)
+
+    def renew(self, token: str, node: ClientConfig | None = None) -> LogicalResponse:
+        """Renew a token with the connection settings of its login. node: as for `log_in`. Raises HoldfastError."""
+        self._use_node(node)
+        with Client(dataclasses.replace(self._config, token=token)) as client:
+            return client.logical.write("auth/token/renew-self")
+
+    def _use_node(self, node: ClientConfig | None) -> None:
+        if node is not None:
+            self._config = dataclasses.replace(
+                self._config,
+                addresses=node.addresses,
+                ca_file=node.ca_file,
+                ca_data=node.ca_data,
+                tls_server_name=node.tls_server_name,
+            )
 
     def read_file(self, name: str, *, default: str = "", removes: bool = False) -> str:
         """Read the file that a setting names. With `removes`, delete the file; its content stays cached."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from holdfast.client.agent import background
 from holdfast.client.agent.schedule import Backoff, Input, Retry, State, Value
 from holdfast.client.renewal import RENEW_AT
-from holdfast.proto.errors import HoldfastError, PermissionDenied, Unauthenticated
+from holdfast.proto.errors import FailedPrecondition, HoldfastError, PermissionDenied, Unauthenticated
 
 if TYPE_CHECKING:
     from holdfast.client.sync import Client
@@ -32,18 +32,21 @@ class OwnToken:
     """Keeps a token valid.
 
     log_in: returns a login's `auth` object. None if the token was given, and cannot be replaced.
+    renew: renews a client's token, and returns the `auth` object.
     on_result: called from any thread when `collect` has work.
     """
 
     def __init__(
         self,
         log_in: Callable[[], Mapping[str, Any]] | None,
+        renew: Callable[[Client], Mapping[str, Any]],
         backoff: Backoff,
         clock: Callable[[], float],
         on_result: Callable[[], None],
     ) -> None:
         self.input = Input[_Grant](backoff)
         self._log_in = log_in
+        self._send_renewal = renew
         self._clock = clock
         self._on_result = on_result
         self._result: Future[Value[_Grant]] | None = None
@@ -56,8 +59,13 @@ class OwnToken:
         """Start a renewal, a login or a lookup."""
         self.input.start(self._clock())
         value = self.input.value
+        # After a refused renewal, alternate with logins, so that the token is replaced before it expires.
+        was_refused = type(self.input.error) is FailedPrecondition and not self._is_logging_in
         self._is_logging_in = False
-        if value is not None and value.is_renewable:  # even after its expiry: a sink's reader may have renewed it
+        if was_refused and self._log_in is not None:
+            self._is_logging_in = True
+            self._result = background.start(partial(self._replace, self._log_in), self._on_result)
+        elif value is not None and value.is_renewable:  # even after its expiry: a sink's reader may have renewed it
             self._result = background.start(
                 partial(_confirm, value, partial(self._renew, client, value)), self._on_result
             )
@@ -118,7 +126,7 @@ class OwnToken:
         rejections.fail(Unauthenticated("the token was rejected."), at_s)
 
     def _renew(self, client: Client, value: Value[_Grant]) -> Value[_Grant]:
-        auth = client.logical.write("auth/token/renew-self").auth or {}
+        auth = self._send_renewal(client)
         ttl_s = float(auth.get("lease_duration") or 0)
         if ttl_s <= (0 if self._log_in is None else value.content.ttl_s / 2):  # near its maximum TTL
             return _ending(self._clock() + ttl_s)

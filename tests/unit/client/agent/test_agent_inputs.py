@@ -92,6 +92,36 @@ def test_token_that_expired_during_outage_is_replaced(tmp_path: Path) -> None:
     assert (cluster.client.token, agent._health.is_current, (tmp_path / "a").read_text()) == ("new", True, "1")
 
 
+def test_token_whose_renewal_is_refused_is_replaced_before_it_expires(tmp_path: Path) -> None:
+    cluster = Cluster(login=token(300, "old"), **{RENEW_SELF: FailedPrecondition("the policies have changed")})
+    agent = cluster.agent(passwords(tmp_path / "a"), auto_auth=AUTO_AUTH)
+    settle(agent)
+    cluster.answers["login"] = token(300, "new")
+    cluster.run(agent, 210)
+    assert cluster.client.token == "new"
+
+
+def test_refused_renewal_is_repeated_while_the_login_fails(tmp_path: Path) -> None:
+    cluster = Cluster(login=token(300), **{RENEW_SELF: FailedPrecondition("the directory rejects the bind")})
+    agent = cluster.agent(passwords(tmp_path / "a"), auto_auth=AUTO_AUTH)
+    settle(agent)
+    cluster.answers["login"] = FailedPrecondition("the directory rejects the bind")
+    cluster.run(agent, 210)
+    cluster.answers[RENEW_SELF] = token(300)
+    cluster.run(agent, 299)
+    assert agent._health.login is State.CURRENT
+
+
+def test_token_is_renewed_with_the_certificate_of_its_login(tmp_path: Path) -> None:
+    method = {"type": "cert", "config": {"client_cert": "web.crt", "client_key": "web.key"}}
+    cluster = Cluster(login=token(300), **{RENEW_SELF: token(300)})
+    agent = cluster.agent(passwords(tmp_path / "a"), auto_auth={"method": method})
+    with mock.patch("holdfast.client.agent.login.Client", return_value=nullcontext(cluster.client)) as connect:
+        cluster.run(agent, 210)
+    [config] = connect.call_args.args
+    assert (config.client_cert_file, config.token, cluster.count(RENEW_SELF)) == (Path("web.crt"), "t", 1)
+
+
 @pytest.mark.parametrize("is_valid", [True, False])
 def test_rejections_cause_no_flood_of_logins(tmp_path: Path, *, is_valid: bool) -> None:
     lookup = LogicalResponse({"ttl": 900}) if is_valid else Unauthenticated("used up")
