@@ -11,6 +11,8 @@ import ctypes
 import json
 import os
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from ctypes import POINTER, byref, c_char_p, c_size_t, c_uint32, c_void_p
 from typing import Any
 
@@ -82,7 +84,7 @@ def _check(library: Any, major: int, minor: c_uint32) -> None:
         return
     text, more, ignored = _Buffer(), c_uint32(0), c_uint32(0)
     library.gss_display_status(byref(ignored), minor, _MECHANISM_ERROR, None, byref(more), byref(text))
-    said = text.read().decode(errors="replace")
+    said = text.read().rstrip(b"\0").decode(errors="replace")
     library.gss_release_buffer(byref(ignored), byref(text))
     raise GssError(said or f"status {major:#x}")
 
@@ -91,11 +93,39 @@ def token_for(service: str, *, keytab: str = "", principal: str = "") -> bytes:
     """Create a token for a service, such as HTTP/vault.example.com. Raises GssError.
 
     keytab: has the client's key. Without it, the user's ticket cache (kinit) is used.
-    principal: the client, by default the keytab's first or the cache's own.
+    principal: the client, by default the keytab's first or the cache's own. That default also serves a name that
+        differs from it only in case, or by omitting the realm or, with a keytab, the instance.
     """
     library = _library()
     if not keytab and not principal:
         return _create_token(library, service, None)
+    try:
+        with _acquire_credential(library, keytab, principal) as credential:
+            return _create_token(library, service, credential)
+    except GssError:
+        if not principal:
+            raise
+        with _acquire_credential(library, keytab, "") as credential:
+            user, _, realm = _read_principal(library, credential).lower().rpartition("@")
+            users = (user, user.partition("/")[0]) if keytab else (user,)
+            if principal.lower().removesuffix(f"@{realm}") not in users:
+                raise
+            return _create_token(library, service, credential)
+
+
+def _read_principal(library: Any, credential: c_void_p) -> str:
+    minor, name, text = c_uint32(0), c_void_p(), _Buffer()
+    try:
+        _check(library, library.gss_inquire_cred(byref(minor), credential, byref(name), None, None, None), minor)
+        _check(library, library.gss_display_name(byref(minor), name, byref(text), None), minor)
+        return text.read().decode(errors="replace")
+    finally:
+        library.gss_release_buffer(byref(minor), byref(text))
+        library.gss_release_name(byref(minor), byref(name))
+
+
+@contextmanager
+def _acquire_credential(library: Any, keytab: str, principal: str) -> Iterator[c_void_p]:
     # The library prefers any cached ticket to a keytab, and caches the keytab's tickets, so use a private cache.
     cache = f"MEMORY:{os.urandom(16).hex()}".encode()
     pairs = (_Pair * 2)(_Pair(b"client_keytab", os.fsencode(keytab)), _Pair(b"ccache", cache))
@@ -110,7 +140,7 @@ def token_for(service: str, *, keytab: str = "", principal: str = "") -> bytes:
             byref(minor), name, _INDEFINITE, byref(mechanisms), _INITIATE, store, byref(credential), None, None
         )
         _check(library, major, minor)
-        return _create_token(library, service, credential)
+        yield credential
     finally:
         library.gss_release_cred(byref(minor), byref(credential))
         library.gss_release_name(byref(minor), byref(name))

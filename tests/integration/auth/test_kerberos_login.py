@@ -166,9 +166,15 @@ def test_agent_logs_in_as_the_configured_principal(
     assert user_of(keytab_path=keytab, username="batch", realm="EXAMPLE.COM") == "batch"
     assert user_of(keytab_path=keytab, username="web") == "web"
     assert user_of() == user_of(username="ada") == "ada"
+    assert user_of(keytab_path=keytab, username="WEB", realm="example.com") == "web"
+    assert user_of(username="Ada") == "ada"
+    with pytest.raises(LocalError, match="cannot get a Kerberos ticket"):
+        user_of(keytab_path=keytab, username="web", realm="OTHER.EXAMPLE.COM")
     for wrong in ({"keytab_path": f"{keytab}.absent"}, {"keytab_path": keytab, "username": "ada"}, {"username": "web"}):
         with pytest.raises(LocalError, match="cannot get a Kerberos ticket"):
             user_of(**wrong)
+    realm.run("kadmin.local", stdin=f"addprinc -randkey db/host\nktadd -k {keytab}.db db/host\n")
+    assert token_for(SERVICE, keytab=f"{keytab}.db", principal="db@EXAMPLE.COM")
     cache = tmp_path / "tickets"
     monkeypatch.setenv("KRB5CCNAME", f"FILE:{cache}")
     assert user_of(keytab_path=keytab) == "web"
