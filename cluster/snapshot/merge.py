@@ -7,6 +7,7 @@ has the records of the cluster that saved it, such as its trusted members and it
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
@@ -16,6 +17,7 @@ from holdfast.cluster.seal import reencryption, usage
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
 from holdfast.cluster.snapshot.save import Block, Survey
 from holdfast.cluster.snapshot.spool import Spool
+from holdfast.proto.errors import Corruption
 from holdfast.proto.snapshot_file import (
     BLOCK_BYTES,
     CLASSES,
@@ -24,7 +26,9 @@ from holdfast.proto.snapshot_file import (
     SnapshotWriter,
     encode_record,
 )
+from holdfast.storage import envelope
 from holdfast.storage.barrier import Barrier
+from holdfast.storage.keyring import Keyring
 from holdfast.storage.keys import CLEAR_NAMES_END, KeyClass
 
 Records = Sequence[tuple[bytes, bytes]]
@@ -55,6 +59,27 @@ def merge(spool: Spool, sha256: bytes, metadata: SnapshotMetadata, own: Records)
         return chain(own, theirs)
 
     return write_file(spool, metadata, records)
+
+
+def count_undecryptable(path: Path, keyring: Keyring) -> int:
+    """Return how many of the records that `merge` takes from a file the keyring does not decrypt. Blocks."""
+    records = (record for record in read_records(path) if record[0] >= KeyClass.LOCAL.value)
+    return sum(not _decrypts(keyring, key, value) for key, value in records)
+
+
+def _decrypts(keyring: Keyring, key: bytes, value: bytes) -> bool:
+    try:
+        term = envelope.term_of(value)
+    except Corruption:
+        return False
+    with suppress(Corruption):
+        envelope.decrypt(keyring.cipher(term), key, value)
+        return True
+    for cipher in keyring.retained_ciphers(term):
+        with suppress(Corruption):
+            envelope.decrypt(cipher, key, value)
+            return True
+    return False
 
 
 def read_records(path: Path) -> Iterator[tuple[bytes, bytes]]:

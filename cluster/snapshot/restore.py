@@ -150,6 +150,8 @@ class Restorer:
             plan = await self._plan(head, force=force)
             if plan.replace_keys:
                 self._surviving_revocations(head)  # fail before the file is distributed
+            if plan.merge:
+                await self._check_decryptable(sha256, head)
             staged_at = self._key_revisions()
             staged = await self._stage(sha256, head, plan, self._distribution.others())
             # From here on, no key is rotated and no lease is issued.
@@ -173,6 +175,28 @@ class Restorer:
                 unprepared=tuple(member for member in self._distribution.others() if member not in staged.members),
                 drill=in_drill(self._raft.state),
                 safety_copy=safety_copy,
+            )
+
+    async def _check_decryptable(self, sha256: bytes, head: Head) -> None:
+        """Raise FailedPrecondition if another cluster's snapshot needs a retained keyring that this one cannot open.
+
+        Most retained keyrings are not needed, which only the records can show.
+        """
+        (stored,) = self._raft.state.values([KEYRING_KEY])
+        assert stored is not None, "its keys were compared"
+        theirs, *older = (split_link(stored)[0] + split_link(wrapped)[1] for wrapped in (head.keyring, *head.retained))
+        with suppress(Corruption):
+            for wrapped in older:
+                self._seal.open_keyring(wrapped, ()).close()
+            return
+        path = self._distribution.spool.path(sha256)
+        with closing(self._seal.open_keyring(theirs, older)) as keyring:
+            undecryptable = await self._distribution.work(partial(merge.count_undecryptable, path, keyring))
+        if undecryptable:
+            raise FailedPrecondition(
+                f"{undecryptable} of the snapshot's records need keys from before a root key rotation, which this"
+                " cluster lacks because it joined later; nothing was changed: restore a later snapshot, or restore"
+                " this one into a new cluster"
             )
 
     async def _stage(self, sha256: bytes, head: Head, plan: _Plan, members: Sequence[str]) -> _Staged:

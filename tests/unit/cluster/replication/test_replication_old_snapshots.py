@@ -9,7 +9,9 @@ from support.keyed_restores import force_restore, restore, save
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.snapshot.restore import read_head
+from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.pki import create_ca
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 
@@ -69,6 +71,40 @@ async def test_keys_that_only_the_promoted_cluster_retains_reach_a_later_seconda
         await rome.catch_up(paris)
         assert await rome.get("shared/x") == b"night"
         await rome.decrypt_everything()
+
+
+@virtual
+async def test_snapshot_is_rejected_only_if_it_needs_a_retained_keyring_that_cannot_be_opened(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def do_nothing(*_: object) -> int:
+        return 0
+
+    async with clusters("London", "Paris", keys=True) as (london, paris):
+        await london.put("shared/x", b"night")
+        first = await save(london)
+        await london.drop_old_terms()
+        with monkeypatch.context() as slow:
+            slow.setattr(Retirement, "step", do_nothing)
+            await restore(london, first, tmp_path)
+            await london.leader()
+            await london.rotate_root_key()
+            during_reencryption = await save(london)
+        with monkeypatch.context() as early:
+            early.setattr(Retirement, "_delete_retained", do_nothing)
+            await until(lambda: london.keys.retirement.undecryptable == 0, "London re-encrypts the restored records")
+            rewritten = await save(london)
+            assert london.retains_keyrings
+        await until(lambda: not london.retains_keyrings, "London retires the snapshot's keyring")
+        await paris.follow(london)
+        await paris.promote()
+
+        with pytest.raises(FailedPrecondition, match="of the snapshot's records need keys from before"):
+            await restore(paris, during_reencryption, tmp_path, force=True)
+        assert not (await restore(paris, rewritten, tmp_path, force=True)).keys_replaced
+        await paris.leader()
+        await paris.decrypt_everything()
+        assert await paris.get("shared/x") == b"night"
 
 
 @virtual
