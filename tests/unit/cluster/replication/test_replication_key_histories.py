@@ -1,0 +1,191 @@
+"""Random orders of key rotations, joins, promotions, snapshots and restores. Virtual time.
+
+After every step, every cluster must decrypt all of its records, and have the primary's data.
+"""
+
+import asyncio
+import random
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+from support.clusters import clusters
+from support.clusters.keyed import KeyedCluster
+from support.clusters.replicating import until
+from support.keyed_restores import restore, save
+from support.virtual_time import virtual
+
+from holdfast.cluster.replication.records import Mode, ReplicationState
+from holdfast.cluster.seal.key_manager import IDLE_S, KeyManager
+from holdfast.cluster.seal.records import PUBLIC_KEY
+from holdfast.cluster.seal.retirement import Retirement
+from holdfast.proto.errors import FailedPrecondition, NotFound
+from holdfast.storage.batch import Precondition
+
+SEEDS = (4, 7, 15)
+"""In 4, a forced restore replaces the keys. In 7 and 15, a promoted cluster restores with retained keys."""
+MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(100, 136)]
+ROUNDS = 2
+PATH = "shared/x"
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    saved_by: KeyedCluster
+    file: bytes
+    shares: tuple[str, ...]
+    value: bytes
+    primary_epoch: str | None
+    """The epoch, if the primary saved the snapshot."""
+
+
+def state_of(cluster: KeyedCluster) -> ReplicationState:
+    state = cluster.parts["a"].state_tracker.current
+    assert state is not None
+    return state
+
+
+@dataclass
+class History:
+    """A replication set, and what its operator does. A step raises FailedPrecondition if Holdfast rejects it."""
+
+    rng: random.Random
+    folder: Path
+    primary: KeyedCluster
+    unused: list[KeyedCluster]
+    secondaries: dict[KeyedCluster, Mode] = field(default_factory=dict)
+    snapshots: list[Snapshot] = field(default_factory=list)
+    value: bytes = b""
+    is_reencrypting: bool = False
+    """Whether key maintenance is held up after a restore, as it is for a long time if there are many records."""
+    retiring: KeyedCluster | None = None
+    """The only cluster that may delete its retained keyrings now."""
+
+    async def run(self) -> None:
+        await self.write()
+        await self.join(Mode.DR)
+        for _ in range(ROUNDS):
+            for step in (*self.draw_steps(), self.restore, self.restore):
+                print(step.__name__, "at", self.primary.name)
+                try:
+                    await step()
+                except FailedPrecondition as error:
+                    print("  rejected:", error.message)
+                await self.check()
+
+    def draw_steps(self) -> list[Callable[[], Awaitable[None]]]:
+        """Return steps in any order, but mostly such that keys change between a snapshot and a failover."""
+        steps = [self.save, self.drop_terms, self.rotate_root_key, self.save, self.retire_keyrings]
+        steps += [self.join, self.promote]
+        spread = self.rng.choice([0.5, 3])
+        positions = sorted(range(len(steps)), key=lambda position: self.rng.gauss(position, spread))
+        return [steps[position] for position in positions if position == 0 or self.rng.random() < 0.8]
+
+    async def check(self) -> None:
+        for secondary in self.secondaries:
+            await secondary.catch_up(self.primary)
+        for cluster in (self.primary, *self.secondaries):
+            await cluster.decrypt_everything()
+            assert await cluster.get(PATH) == self.value, cluster.name
+
+    async def write(self) -> None:
+        self.value = self.rng.randbytes(8)
+        await self.primary.put(PATH, self.value)
+
+    async def drop_terms(self) -> None:
+        self.is_reencrypting = False
+        await self.primary.drop_old_terms()
+
+    async def retire_keyrings(self) -> None:
+        self.is_reencrypting = False
+        for cluster in (self.primary, *(cluster for cluster in self.secondaries if self.rng.random() < 0.3)):
+            self.retiring = cluster
+            await until(lambda cluster=cluster: not cluster.retains_keyrings, f"{cluster.name} retires its keyrings")
+        self.retiring = None
+
+    async def rotate_root_key(self) -> None:
+        await self.primary.hears_from_secondaries()
+        await self.primary.rotate_root_key()
+
+    async def join(self, mode: Mode | None = None) -> None:
+        if not self.unused:
+            return
+        cluster = self.unused.pop(0)
+        mode = mode or self.rng.choice([Mode.DR, Mode.DR, Mode.PERFORMANCE])
+        await cluster.follow(self.primary, mode)
+        self.secondaries[cluster] = mode
+        await until(lambda: cluster.raft.state.get(PUBLIC_KEY), "the secondary stores its public key")
+        await self.primary.hears_from_secondaries()
+
+    async def promote(self) -> None:
+        cluster = self.rng.choice([cluster for cluster, mode in self.secondaries.items() if mode is Mode.DR])
+        await asyncio.sleep(3)  # it learns of the other secondaries
+        await cluster.promote()
+        del self.secondaries[cluster]
+        self.secondaries[self.primary] = Mode.DR
+        self.primary = cluster
+
+    async def save(self) -> None:
+        cluster = self.rng.choice([self.primary, self.primary, *self.secondaries])
+        print("  snapshot", len(self.snapshots), "of", cluster.name)
+        epoch = state_of(cluster).epoch.id if cluster is self.primary else None
+        self.snapshots.append(Snapshot(cluster, await save(cluster), cluster.shares, self.value, epoch))
+        await self.write()
+
+    async def restore(self) -> None:
+        number = self.rng.randrange(len(self.snapshots))
+        snapshot = self.snapshots[number]
+        primary = self.primary
+        # A forced restore of its own snapshot from before a promotion would make the primary a secondary again.
+        force = snapshot.saved_by is not primary or (
+            snapshot.primary_epoch == state_of(primary).epoch.id and self.rng.random() < 0.5
+        )
+        print("  snapshot", number, "forced" if force else "")
+        self.is_reencrypting = True
+        restored = await restore(primary, snapshot.file, self.folder, force=force)
+        self.value = snapshot.value
+        await primary.leader()  # it steps down after a restore
+        if restored.keys_replaced:
+            print("  with its keys")
+            await self.reconnect(snapshot)
+
+    async def reconnect(self, snapshot: Snapshot) -> None:
+        """Unseal the primary after its keys were replaced, and enable each secondary again."""
+        primary = self.primary
+        primary.shares = snapshot.shares
+        await primary.restart()
+        await primary.decrypt_everything()
+        for cluster, mode in self.secondaries.items():
+            await cluster.decrypt_everything()
+            with suppress(NotFound):
+                await primary.parts["a"].transitions.revoke(cluster.name)
+            await cluster.follow(primary, mode)
+
+
+@pytest.mark.parametrize("seed", [*SEEDS, *MORE_SEEDS])
+@virtual
+async def test_every_cluster_decrypts_its_records_after_any_order_of_key_changes_and_restores(
+    seed: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    maintain_keys = KeyManager.step
+    delete_retained = Retirement._delete_retained
+    history: History | None = None
+
+    async def step(keys: KeyManager) -> float:
+        if history is not None and history.is_reencrypting and keys is history.primary.keys:
+            return IDLE_S
+        return await maintain_keys(keys)
+
+    async def delete(retirement: Retirement, *guards: Precondition) -> None:
+        if history is not None and history.retiring is not None and retirement is history.retiring.keys.retirement:
+            await delete_retained(retirement, *guards)
+
+    monkeypatch.setattr(Retirement, "_delete_retained", delete)
+    monkeypatch.setattr(KeyManager, "step", step)
+    monkeypatch.setattr("holdfast.cluster.seal.reencryption.REQUESTS_GONE_MS", 0)
+    monkeypatch.setattr("holdfast.cluster.seal.retirement.REQUESTS_GONE_MS", 1000)
+    async with clusters("London", "Paris", "Rome", "Oslo", keys=True, seed=seed) as (london, *others):
+        history = History(random.Random(seed), tmp_path, london, others)
+        await history.run()
