@@ -9,7 +9,8 @@ CORRECTIONS = (
         area="snapshots from before a key rotation",
         change="A cluster restores its own snapshot without `-force`, and keeps its unseal keys, even if data keys were"
         " dropped since. A forced restore keeps the current CAs of other clusters. `kv restore` reads the snapshots of"
-        " a secondary, and those of a primary whose root key was rotated",
+        " a secondary, and those of a primary whose root key was rotated. Another cluster's snapshot is rejected"
+        " if some of its records cannot be decrypted for lack of an earlier key",
         action="Omit `-force` unless you want the snapshot's unseal keys",
         reason="safety",
         check="your restore procedure",
