@@ -18,7 +18,7 @@ import msgspec
 
 from holdfast.common.http import TimedOut
 from holdfast.core.plugin.audit_device import Chain
-from holdfast.proto.errors import FailedPrecondition, HoldfastError
+from holdfast.proto.errors import FailedPrecondition
 
 BATCH_MAX = 128
 BATCH_BYTES_MAX = 1024 * 1024
@@ -195,11 +195,8 @@ class Sender:
             await self._send(batch)
         except BatchRejected as rejection:
             await self._one_by_one(batch, rejection)
-        except (OSError, TimeoutError, HoldfastError) as error:
+        except Exception as error:  # noqa: BLE001  (the writers get the error, and later entries need this task)
             _end(batch, error)
-        except Exception as error:  # the entries are not known to be recorded
-            _end(batch, error)
-            raise
         else:
             _end(batch, None)
 
@@ -248,7 +245,9 @@ class Sender:
         try:
             if await self._try(again=True):
                 await self._try(again=False)
-        except (OSError, TimeoutError):
+        except BatchRejected:
+            raise
+        except Exception:
             self._rest_until = clock() + REST_S
             await self._transport.close()
             raise

@@ -39,15 +39,23 @@ class Streams:
         self.acknowledges = False
 
     async def connect(self, timeout_s: float) -> bool:
-        if self._watch is not None and not self._watch.done() and not _has_moved(self._target, self._address):
+        if self._is_open() and not _has_moved(self._target, self._address):
             return False
         await self.close()
         self._tls = await reload_tls_context(self._tls, self._ca_file)
         reader, self._writer = await self._open(timeout_s)
+        if self._writer.is_closing():
+            raise ConnectionResetError("the receiver closed the connection")
         # `drain` returns only once the buffer is empty. A TLS transport pauses at the limit, and a plain one above it.
         self._writer.transport.set_write_buffer_limits(high=1 if self._tls else 0, low=0)
         self._watch = asyncio.create_task(_read_to_the_end(reader))
         return True
+
+    def _is_open(self) -> bool:
+        """After a reset, the watch ends a few loop iterations later. Until then, uvloop rejects a write as misuse."""
+        if self._writer is None or self._watch is None:
+            return False
+        return not self._writer.is_closing() and not self._watch.done()
 
     async def _open(self, timeout_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if isinstance(self._target, str):

@@ -238,6 +238,51 @@ def test_syslog_stream_delivers_consecutive_entries_once(tmp_path: Path, scheme:
     assert numbers(run_loop(main()).replace(b"}}", b"}}\n")) == list(range(10))
 
 
+@pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])
+@pytest.mark.parametrize("iterations", range(6))
+def test_entry_is_delivered_at_any_moment_after_a_reset(tmp_path: Path, iterations: int, run_loop: Any) -> None:
+    async def main(listener: socket.socket) -> None:
+        options = {"address": listener.getsockname(), "socket_type": "unix"}
+        sink = await SocketDevice().open(options, chain(), node_id="node-1")
+        try:
+            await sink.write(entry(0))
+            listener.accept()[0].close()  # unread data makes this a reset
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            await sink.write(entry(1))
+        finally:
+            await sink.close()
+
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(str(tmp_path / "s"))
+        listener.listen()
+        listener.settimeout(20)
+        run_loop(main(listener))
+        with listener.accept()[0] as connection, connection.makefile("rb") as received:
+            assert numbers(received.read()) == [0, 1]
+
+
+@pytest.mark.parametrize("step", ["connect", "send"])
+async def test_device_recovers_from_an_unexpected_error(monkeypatch: pytest.MonkeyPatch, step: str) -> None:
+    async def fail(*_: object) -> None:
+        raise RuntimeError("the handler is closed")
+
+    monkeypatch.setattr("holdfast.audit_devices.common.delivery.REST_S", 0)
+    receiver = Receiver()
+    await receiver.start()
+    sink: Any = await SocketDevice().open({"address": f"127.0.0.1:{receiver.port}"}, chain(), node_id="node-1")
+    try:
+        with monkeypatch.context() as patch:
+            patch.setattr(sink._transport, step, fail)
+            with pytest.raises(RuntimeError):
+                await sink.write(entry(0))
+        await asyncio.wait_for(sink.write(entry(1)), 20)
+        assert numbers(await receiver.holds(2)) == [0, 1]
+    finally:
+        await sink.close()
+        await receiver.stop()
+
+
 async def test_a_long_entry_is_sent_to_syslog_without_its_data(tmp_path: Path) -> None:
     data = {f"member-{number}": "hmac-sha256:" + "0" * 64 for number in range(5000)}
     request = {"id": "r-1", "path": "secret/data/x", "data": data}
