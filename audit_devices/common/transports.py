@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import socket
 import ssl
 from collections.abc import Callable, Sequence
@@ -16,6 +17,11 @@ from holdfast.common.network.resolver import SERVER_NAMES, Resolved
 
 DATAGRAM_BYTES_MAX = 65_000
 """The line limit for UDP, which leaves space for the framing in one datagram."""
+
+TLS_REJECTION_WAIT_S = 0.25
+"""How long a new TLS connection must stay open before it is used. In TLS 1.3, a receiver rejects a client only after
+the client's handshake has succeeded, so the lines sent meanwhile would count as recorded.
+"""
 
 
 class Streams:
@@ -44,11 +50,14 @@ class Streams:
         await self.close()
         self._tls = await reload_tls_context(self._tls, self._ca_file)
         reader, self._writer = await self._open(timeout_s)
-        if self._writer.is_closing():
-            raise ConnectionResetError("the receiver closed the connection")
+        self._watch = asyncio.create_task(_read_to_the_end(reader))
+        if self._tls:
+            await asyncio.wait({self._watch}, timeout=TLS_REJECTION_WAIT_S)
+        if not self._is_open():
+            advice = ": check that it does not require a client certificate" if self._tls else ""
+            raise ConnectionResetError(errno.ECONNRESET, f"the receiver closed the connection{advice}")
         # `drain` returns only once the buffer is empty. A TLS transport pauses at the limit, and a plain one above it.
         self._writer.transport.set_write_buffer_limits(high=1 if self._tls else 0, low=0)
-        self._watch = asyncio.create_task(_read_to_the_end(reader))
         return True
 
     def _is_open(self) -> bool:

@@ -37,4 +37,12 @@ CORRECTIONS = (
         reason="safety",
         check="your clients and scripts",
     ),
+    Correction(
+        area="syslog audit devices over TLS",
+        change="The device fails if its receiver requires a client certificate. With TLS 1.3, its entries counted as"
+        " recorded although the receiver stored none",
+        action="Before the upgrade, check that each `tls://` receiver stores entries",
+        reason="safety",
+        check="your syslog receivers",
+    ),
 )

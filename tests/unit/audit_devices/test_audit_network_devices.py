@@ -283,6 +283,31 @@ async def test_device_recovers_from_an_unexpected_error(monkeypatch: pytest.Monk
         await receiver.stop()
 
 
+@pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])
+def test_receiver_that_requires_a_client_certificate_is_rejected(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, run_loop: Any
+) -> None:
+    monkeypatch.setattr("holdfast.audit_devices.common.transports.TLS_REJECTION_WAIT_S", 20, raising=False)
+    tmp_path.chmod(0o700)
+    create_ca(tmp_path, "test")
+    issued = issue_node(tmp_path, "node-1", [], ["127.0.0.1"])
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(issued.cert_file, issued.key_file)
+    tls.verify_mode = ssl.CERT_REQUIRED
+
+    async def main() -> None:
+        receiver = Receiver()
+        await receiver.start(tls)
+        options = {"address": f"tls://127.0.0.1:{receiver.port}", "ca_file": str(tmp_path / "ca.crt")}
+        try:
+            with pytest.raises(ConnectionError, match="client certificate"):
+                await SyslogDevice().open(options, chain(), node_id="node-1")
+        finally:
+            await receiver.stop()
+
+    run_loop(main())
+
+
 async def test_a_long_entry_is_sent_to_syslog_without_its_data(tmp_path: Path) -> None:
     data = {f"member-{number}": "hmac-sha256:" + "0" * 64 for number in range(5000)}
     request = {"id": "r-1", "path": "secret/data/x", "data": data}
