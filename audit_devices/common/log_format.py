@@ -42,7 +42,7 @@ def count_earlier_lines(descriptor: int) -> int:
     line = os.pread(descriptor, LINE_BYTES_MAX, 0).partition(b"\n")[0]
     try:
         return int(json.loads(line)["chain"]["seq"]) - 1
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
         return 0
 
 

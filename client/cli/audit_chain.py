@@ -171,7 +171,7 @@ class Chains:
             chain = entry["chain"]
             seq, prev, mac = int(chain["seq"]), str(chain["prev"]), str(chain["mac"])
             name = str(chain.get("id", ""))
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except (ValueError, KeyError, TypeError, AttributeError, OverflowError):
             self._handle_foreign_line(where)
             return
         self.lines += 1
@@ -283,7 +283,7 @@ def _verify_in_order(files: Sequence[Path], *, mixed: bool) -> Chains:
 def _find_position(file: Path) -> tuple[str, int]:
     """Return the sort key of a file's first entry. It begins with the time for a named chain, since those restart."""
     for text in _lines(file):
-        with contextlib.suppress(ValueError, KeyError, TypeError):
+        with contextlib.suppress(ValueError, KeyError, TypeError, OverflowError):
             entry = json.loads(text[text.index(b'{"') :])
             time = str(entry["time"]) if "id" in entry["chain"] else ""
             return time, int(entry["chain"]["seq"])

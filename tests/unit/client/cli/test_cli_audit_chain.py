@@ -19,6 +19,12 @@ def test_field_appended_after_mac_is_detected(tmp_path: Path) -> None:
         assert len(chain.problems) == problems
 
 
+def test_infinite_sequence_number_is_reported(tmp_path: Path) -> None:
+    line = Chain(chain_mac(b"k" * 32)).line(b'{"time":"2027-01-01T00:00:00Z"}').replace(b'"seq":1', b'"seq":1e999')
+    assert verify_lines(tmp_path, [line + b"\n"]).problems == [f"{tmp_path}/messages:1: not an audit log line"]
+    assert not Chain(chain_mac(b"k" * 32)).resume(line)
+
+
 def named_lines(count: int) -> list[bytes]:
     chain = Chain(chain_mac(b"k" * 32), "node-1/device/time")
     chain.name_lines()
