@@ -248,6 +248,8 @@ class Hsm:
         self._busy.add(process)
         answered = False
         try:
+            if process.stdin.is_closing():  # it exited while idle, and uvloop would raise RuntimeError
+                raise BrokenPipeError
             encoded = msgspec.msgpack.encode(message)
             process.stdin.write(len(encoded).to_bytes(LENGTH_BYTES, "big") + encoded)
             await process.stdin.drain()

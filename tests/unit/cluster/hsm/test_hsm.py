@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import uvloop
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
@@ -436,6 +437,20 @@ async def test_hsm_reconnects_after_unplug_and_is_unused_while_sealed(softhsm: S
             await encrypt()
         hsm.open()
         assert await encrypt() == sealed
+
+
+@pytest.mark.parametrize("run_loop", [asyncio.run, uvloop.run])
+def test_worker_that_exited_while_idle_is_replaced(make: Any, run_loop: Any) -> None:
+    async def main() -> None:
+        async with make() as hsm:
+            await hsm.destroy("nothing")
+            (process,) = hsm._processes()
+            process.kill()
+            await process.wait()
+            await process.stdin.wait_closed()
+            assert await hsm.holds([("nothing", b"1")]) == [False]
+
+    run_loop(main())
 
 
 async def test_rejected_pin_is_not_retried(softhsm: SoftHsm, make: Any, monkeypatch: pytest.MonkeyPatch) -> None:
