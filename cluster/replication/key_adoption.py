@@ -93,16 +93,21 @@ async def key_adoption_batch(
 async def _extend_link(
     raft: RaftNode, seal: SealManager, keys: tuple[bytes, ...], key_id: bytes, random_bytes: Callable[[int], bytes]
 ) -> None:
-    """Add the primary's keys to the keyring's link, if this cluster has missed a root key rotation. Raises Conflict.
+    """Add the primary's keys to the keyring's link, if this cluster lacks one that it needs. Raises Conflict.
 
+    It may have missed a root key rotation, or have joined after one that a retained keyring of the primary predates.
     The link is the part of the keyring record that lets this cluster's root key unwrap the shared keyring.
+
+    keys: the current wrapping key, the origin, and the wrapping keys of the primary's retained keyrings.
     """
     record = raft.state.get(KEYRING_KEY)
     assert record is not None, "the node is unsealed"
     wrapped = key_wrapping.split_link(record.value)[1]
-    if key_wrapping.header_of(wrapped).key_id == key_id:
+    linked = seal.barrier.keyring.linked_keys
+    opens_retained = all(key == keys[0] or key in linked for key in keys[2:])
+    if key_wrapping.header_of(wrapped).key_id == key_id and opens_retained:
         return
-    secrets = tuple(dict.fromkeys((*keys, *seal.barrier.keyring.linked_keys)))
+    secrets = tuple(dict.fromkeys((*keys, *linked)))
     link = seal.with_root_key(lambda root_key: key_wrapping.link_secrets(root_key, secrets, key_id, random_bytes))
     batch = Batch(puts=(Put(KEYRING_KEY, link + wrapped),), preconditions=(Precondition(KEYRING_KEY, record.revision),))
     if not isinstance(await raft.propose(batch, timeout_s=COMMIT_S), Applied):

@@ -17,6 +17,7 @@ from support.clusters.replicating import until
 from support.keyed_restores import restore, save
 from support.virtual_time import virtual
 
+from holdfast.cluster.replication import unsent
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal.key_manager import IDLE_S, KeyManager
 from holdfast.cluster.seal.records import PUBLIC_KEY
@@ -24,11 +25,15 @@ from holdfast.cluster.seal.retirement import Retirement
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.batch import Precondition
 
-SEEDS = (4, 7, 15)
-"""In 4, a forced restore replaces the keys. In 7 and 15, a promoted cluster restores with retained keys."""
+SEEDS = (0, 5, 7, 15)
+"""In 0, secondaries are activated again after a forced restore. In 5, a promoted cluster restores with retained keys.
+
+In 7 and 15, a promoted cluster and a secondary lack a keyring for a snapshot that was saved during re-encryption.
+"""
 MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(100, 136)]
 ROUNDS = 2
 PATH = "shared/x"
+LOCAL_PATH = "local/x"
 
 
 @dataclass(frozen=True)
@@ -56,6 +61,8 @@ class History:
     primary: KeyedCluster
     unused: list[KeyedCluster]
     secondaries: dict[KeyedCluster, Mode] = field(default_factory=dict)
+    chained: dict[KeyedCluster, KeyedCluster] = field(default_factory=dict)
+    """The DR secondaries of performance secondaries, each with the cluster that it follows."""
     snapshots: list[Snapshot] = field(default_factory=list)
     value: bytes = b""
     is_reencrypting: bool = False
@@ -67,7 +74,7 @@ class History:
         await self.write()
         await self.join(Mode.DR)
         for _ in range(ROUNDS):
-            for step in (*self.draw_steps(), self.restore, self.restore):
+            for step in (self.save, *self.draw_steps(), self.restore, self.restore):
                 print(step.__name__, "at", self.primary.name)
                 try:
                     await step()
@@ -77,16 +84,21 @@ class History:
 
     def draw_steps(self) -> list[Callable[[], Awaitable[None]]]:
         """Return steps in any order, but mostly such that keys change between a snapshot and a failover."""
-        steps = [self.save, self.drop_terms, self.rotate_root_key, self.save, self.retire_keyrings]
-        steps += [self.join, self.promote]
-        spread = self.rng.choice([0.5, 3])
+        steps = [self.drop_terms]
+        if self.rng.random() < 0.6:  # the next snapshot is then saved during re-encryption
+            steps.append(self.restore)
+        steps += [self.rotate_root_key, self.save, self.retire_keyrings, self.join]
+        steps += self.rng.choice([[self.promote], [self.drop_terms], [self.restore_on_secondary, self.promote]])
+        spread = self.rng.choice([0.2, 0.5, 3])
         positions = sorted(range(len(steps)), key=lambda position: self.rng.gauss(position, spread))
-        return [steps[position] for position in positions if position == 0 or self.rng.random() < 0.8]
+        return [steps[position] for position in positions if self.rng.random() < 0.9]
 
     async def check(self) -> None:
         for secondary in self.secondaries:
             await secondary.catch_up(self.primary)
-        for cluster in (self.primary, *self.secondaries):
+        for secondary, upstream in self.chained.items():
+            await secondary.catch_up(upstream)
+        for cluster in (self.primary, *self.secondaries, *self.chained):
             await cluster.decrypt_everything()
             assert await cluster.get(PATH) == self.value, cluster.name
 
@@ -101,6 +113,8 @@ class History:
     async def retire_keyrings(self) -> None:
         self.is_reencrypting = False
         for cluster in (self.primary, *(cluster for cluster in self.secondaries if self.rng.random() < 0.3)):
+            if unsent.exists(cluster.raft.state):
+                continue  # unsent changes may need the retained keyrings
             self.retiring = cluster
             await until(lambda cluster=cluster: not cluster.retains_keyrings, f"{cluster.name} retires its keyrings")
         self.retiring = None
@@ -113,9 +127,17 @@ class History:
         if not self.unused:
             return
         cluster = self.unused.pop(0)
-        mode = mode or self.rng.choice([Mode.DR, Mode.DR, Mode.PERFORMANCE])
-        await cluster.follow(self.primary, mode)
-        self.secondaries[cluster] = mode
+        upstreams = [secondary for secondary, kind in self.secondaries.items() if kind is Mode.PERFORMANCE]
+        if upstreams and self.rng.random() < 0.7:
+            await cluster.follow(upstreams[0])
+            self.chained[cluster] = upstreams[0]
+            await asyncio.sleep(3)  # the primary learns of it
+        else:
+            mode = mode or self.rng.choice([Mode.DR, Mode.PERFORMANCE])
+            await cluster.follow(self.primary, mode)
+            self.secondaries[cluster] = mode
+            if mode is Mode.PERFORMANCE:
+                await cluster.put(LOCAL_PATH, b"token")
         await until(lambda: cluster.raft.state.get(PUBLIC_KEY), "the secondary stores its public key")
         await self.primary.hears_from_secondaries()
 
@@ -135,7 +157,7 @@ class History:
         await self.write()
 
     async def restore(self) -> None:
-        number = self.rng.randrange(len(self.snapshots))
+        number = self.rng.choice([len(self.snapshots) - 1, self.rng.randrange(len(self.snapshots))])
         snapshot = self.snapshots[number]
         primary = self.primary
         # A forced restore of its own snapshot from before a promotion would make the primary a secondary again.
@@ -151,6 +173,15 @@ class History:
             print("  with its keys")
             await self.reconnect(snapshot)
 
+    async def restore_on_secondary(self) -> None:
+        cluster = self.rng.choice([*self.secondaries])
+        snapshot = self.rng.choice(self.snapshots)
+        print("  snapshot", self.snapshots.index(snapshot), "on", cluster.name)
+        await restore(cluster, snapshot.file, self.folder, force=snapshot.saved_by is not cluster)
+        await cluster.leader()
+        await cluster.decrypt_everything()
+        await asyncio.sleep(5)  # it copies the primary's data again
+
     async def reconnect(self, snapshot: Snapshot) -> None:
         """Unseal the primary after its keys were replaced, and enable each secondary again."""
         primary = self.primary
@@ -162,6 +193,11 @@ class History:
             with suppress(NotFound):
                 await primary.parts["a"].transitions.revoke(cluster.name)
             await cluster.follow(primary, mode)
+        for cluster, upstream in self.chained.items():
+            await cluster.decrypt_everything()
+            with suppress(NotFound):
+                await upstream.parts["a"].transitions.revoke(cluster.name)
+            await cluster.follow(upstream)
 
 
 @pytest.mark.parametrize("seed", [*SEEDS, *MORE_SEEDS])

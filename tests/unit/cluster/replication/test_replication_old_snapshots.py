@@ -107,6 +107,37 @@ async def test_snapshot_is_rejected_only_if_it_needs_a_retained_keyring_that_can
         assert await paris.get("shared/x") == b"night"
 
 
+@pytest.mark.parametrize("mode", [Mode.DR, Mode.PERFORMANCE])
+@virtual
+async def test_secondary_that_is_activated_again_gets_the_keys_of_retained_keyrings(
+    mode: Mode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def do_nothing(*_: object) -> int:
+        return 0
+
+    async with clusters("London", "Paris", keys=True) as (london, paris):
+        await london.put("shared/x", b"night")
+        first = await save(london)
+        await london.drop_old_terms()
+        with monkeypatch.context() as slow:
+            slow.setattr(Retirement, "step", do_nothing)
+            await restore(london, first, tmp_path)
+            await london.leader()
+            await london.rotate_root_key()
+            during_reencryption = await save(london)
+        await until(lambda: not london.retains_keyrings, "London retires the snapshot's keyring")
+        await paris.follow(london, mode)
+        await london.drop_old_terms()
+        monkeypatch.setattr(Retirement, "step", do_nothing)
+        await force_restore(london, during_reencryption, tmp_path)
+        await london.restart()
+
+        await paris.follow(london, mode)
+
+        await paris.decrypt_everything()
+        assert await paris.get("shared/x") == b"night"
+
+
 @virtual
 async def test_snapshot_with_later_key_terms_stays_readable_through_further_rotations(tmp_path: Path) -> None:
     async with clusters("London", keys=True) as (london,):
