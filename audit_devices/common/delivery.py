@@ -4,11 +4,14 @@ Batches are sent one at a time. A batch with an unknown outcome (a broken connec
 before anything else. So the hash chain has no gaps while the device is open, but a receiver may see duplicate lines,
 which `holdfast audit verify` accepts. On a transport without acknowledgements the most recent lines are resent after
 reconnecting, since the old connection may have lost them. A queued entry never counts as recorded.
+
+A batch that keeps failing while the receiver accepts another line is abandoned, and a new hash chain begins.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import hashlib
 from collections import deque
 from collections.abc import Sequence
@@ -29,6 +32,9 @@ WAITING_MAX = 2048
 
 REST_S = 0.2
 """How long entries fail immediately after a connection failure, in seconds."""
+
+FAILURES_BEFORE_PROBE = 3
+"""How many attempts to send a batch may fail before the receiver is tested with another line."""
 
 RECENT_MAX = 128
 RECENT_BYTES_MAX = 1024 * 1024
@@ -120,6 +126,8 @@ class Sender:
         self._line_bytes_max = line_bytes_max
         self._waiting: deque[_Entry] = deque()
         self._unconfirmed: list[bytes] = []
+        self._last_acknowledged = b""
+        self._consecutive_failures = 0
         self._recent: deque[bytes] = deque()
         self._recent_bytes = 0
         self._rest_until = 0.0
@@ -228,12 +236,32 @@ class Sender:
         If the receiver rejects them now, it may still have stored the first attempt, so a new hash chain begins.
         Continuing the old chain after these lines, or from before them, could make a verifier report a gap that does
         not exist.
+
+        A receiver may also reject lines by disconnecting or with a server error, which looks like an outage.
         """
+        is_receiver_up = await self._probe_receiver()
         try:
             await self._send_unconfirmed()
-        except BatchRejected:
+        except (BatchRejected, OSError) as error:
+            if isinstance(error, OSError) and not is_receiver_up:
+                raise
             self._unconfirmed.clear()
             self._chain.start_new_chain()
+            self._consecutive_failures = 0
+            self._rest_until = 0.0
+
+    async def _probe_receiver(self) -> bool:
+        """Resend the last acknowledged line if a batch keeps failing. Returns whether it was sent. Raises OSError."""
+        if self._consecutive_failures < FAILURES_BEFORE_PROBE or not self._last_acknowledged:
+            return False
+        pending = self._unconfirmed
+        self._unconfirmed = [self._last_acknowledged]
+        try:
+            with contextlib.suppress(BatchRejected):
+                await self._send_unconfirmed()
+        finally:
+            self._unconfirmed = pending
+        return True
 
     async def _send_unconfirmed(self) -> None:
         """Send the pending lines, retrying once if an old connection is broken. Raises BatchRejected or OSError."""
@@ -248,10 +276,14 @@ class Sender:
         except BatchRejected:
             raise
         except Exception:
+            self._consecutive_failures += 1
             self._rest_until = clock() + REST_S
             await self._transport.close()
             raise
-        if not self._transport.acknowledges:
+        self._consecutive_failures = 0
+        if self._transport.acknowledges:
+            self._last_acknowledged = self._unconfirmed[-1]
+        else:
             self._remember(self._unconfirmed)
         self._unconfirmed.clear()
 

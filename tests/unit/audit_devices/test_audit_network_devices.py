@@ -521,6 +521,36 @@ def test_http_unacknowledged_lines_are_resent_unchanged(tmp_path: Path) -> None:
         assert numbers(b"\n".join(made.kept)) == [0, 1, 2]
 
 
+@pytest.mark.parametrize("status", [0, 500, 502])
+@pytest.mark.parametrize("is_outage", [False, True])
+async def test_http_batch_is_abandoned_only_if_other_lines_are_accepted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: int, is_outage: bool
+) -> None:
+    monkeypatch.setattr("holdfast.audit_devices.common.delivery.REST_S", 0)
+    is_down = False
+
+    def answer(lines: list[bytes]) -> int:
+        fails = is_down if is_outage else 1 in numbers(b"\n".join(lines))
+        return status if fails else 200
+
+    with collector(answer) as server:
+        sink = await HttpDevice().open({"uri": server.uri}, chain(), node_id="node-1")
+        try:
+            await sink.write(entry(0))
+            is_down = True
+            for number in range(1, 8 if is_outage else 4):
+                with pytest.raises(ConnectionError):
+                    await sink.write(entry(number))
+            is_down = False
+            await sink.write(entry(8))
+            await sink.write(entry(9))
+        finally:
+            await sink.close()
+    received = b"\n".join(server.kept) + b"\n"
+    assert set(numbers(received)) == ({0, 1, 8, 9} if is_outage else {0, 8, 9})
+    assert not checked(tmp_path, received).problems
+
+
 def test_http_closed_connection_is_reopened_immediately() -> None:
     hang_up = [False]
 
