@@ -5,7 +5,7 @@ replaced keyring is never discarded: it is stored as it was, still wrapped. That
 too. `retirement.py` deletes the retained keyrings once it has proved them unnecessary.
 
     keyring/old          the marker; rewritten whenever a keyring is retained or replaced
-    keyring/old/<hash>   one retained keyring, exactly as it was stored under `keyring`
+    keyring/old/<hash>   one retained keyring, in the format of `keyring`; a root key rotation wraps it again
 """
 
 from __future__ import annotations

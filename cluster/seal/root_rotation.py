@@ -7,22 +7,25 @@ the old one. The other nodes therefore seal themselves when they apply the batch
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import closing, suppress
 
 import structlog
 
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, ReplicationState, decode
 from holdfast.cluster.runtime import Runtime
+from holdfast.cluster.seal import retained_keyrings
 from holdfast.cluster.seal.key_sender import UnsealResult
 from holdfast.cluster.seal.providers import records
 from holdfast.cluster.seal.providers.wraps import Renewal, require_renewable
 from holdfast.cluster.seal.records import KEYRING_KEY, PUBLIC_KEY, SEAL_KEY
 from holdfast.cluster.seal.seal import SealManager
-from holdfast.proto.errors import FailedPrecondition
+from holdfast.proto.errors import Corruption, FailedPrecondition
 from holdfast.storage.batch import Batch, Precondition, Put
 from holdfast.storage.feature_level import FeatureLevel, level_of
 from holdfast.storage.key_wrapping import public_key
+from holdfast.storage.keyring import Keyring
 
 _log = structlog.stdlib.get_logger(__name__)
 
@@ -66,6 +69,7 @@ class RootRotation:
         """
         renewal = await self._renew_wraps(new_root_key)
         recipients, unchanged = await self._recipients()
+        retained = await retained_keyrings.load(self._consensus, retained_keyrings.RetainedKeyrings())
         await self._seal.refresh()
         # No await from here on: the fence, the keyring and the root key belong together.
         barrier, random_bytes = self._seal.barrier, self._runtime.random_bytes
@@ -77,9 +81,10 @@ class RootRotation:
             )
         finally:
             keyring.close()
+        rewrapped = self._rewrap_retained(retained.wrapped, wrapped, new_root_key)
         self._seal.expect_root_key(new_root_key)
         return Batch(
-            puts=(Put(KEYRING_KEY, wrapped), Put(PUBLIC_KEY, public_key(new_root_key)), *renewal.puts),
+            puts=(Put(KEYRING_KEY, wrapped), Put(PUBLIC_KEY, public_key(new_root_key)), *renewal.puts, *rewrapped),
             preconditions=(barrier.fence, unchanged, *renewal.preconditions),
         )
 
@@ -88,6 +93,24 @@ class RootRotation:
         sealed = tuple(result.node_id for result in await self._unseal_members() if not result.unsealed)
         _log.warning("root_key_rotated", sealed_nodes=sealed)
         return sealed
+
+    def _rewrap_retained(self, retained: Mapping[bytes, bytes], wrapped: bytes, new_root_key: bytes) -> list[Put]:
+        """Return the writes that move the retained keyrings under the wrapping key of the new keyring, `wrapped`.
+
+        A cluster that joins later may have no other wrapping key, and still receive their records from a snapshot.
+        Keyrings beyond the first page stay as they are, so that the batch never becomes too large to commit.
+        """
+        puts: list[Put] = []
+        size = 0
+        with closing(Keyring.unwrap(wrapped, new_root_key)) as current:
+            for key, stored in retained.items():
+                with suppress(Corruption), closing(self._seal.open_keyring(stored, ())) as earlier:
+                    if current.succeeds(earlier):
+                        puts.append(Put(key, current.wrap_earlier(earlier, new_root_key, self._runtime.random_bytes)))
+                        size += len(puts[-1].value)
+                if size >= retained_keyrings.PAGE_BYTES:
+                    break
+        return [retained_keyrings.MARKER, *puts] if puts else []
 
     async def _recipients(self) -> tuple[list[bytes], Precondition]:
         """Return the public keys of all secondaries, and the precondition that there are no others."""

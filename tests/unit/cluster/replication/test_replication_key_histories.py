@@ -22,15 +22,18 @@ from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal.key_manager import IDLE_S, KeyManager
 from holdfast.cluster.seal.records import PUBLIC_KEY
 from holdfast.cluster.seal.retirement import Retirement
+from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.storage.batch import Precondition
 
 SEEDS = (0, 5, 7, 15)
 """In 0, secondaries are activated again after a forced restore. In 5, a promoted cluster restores with retained keys.
 
-In 7 and 15, a promoted cluster and a secondary lack a keyring for a snapshot that was saved during re-encryption.
+In 7 and 15, a promoted cluster and a secondary restore a snapshot that was saved during re-encryption.
 """
 MORE_SEEDS = [pytest.param(seed, marks=pytest.mark.exhaustive) for seed in range(100, 136)]
+SEEDS_OF_0_6 = (0, 7, *range(100, 118))
+"""In these, a root key rotation leaves the retained keyrings under their old wrapping key, as release 0.6.0 did."""
 ROUNDS = 2
 PATH = "shared/x"
 LOCAL_PATH = "local/x"
@@ -218,6 +221,8 @@ async def test_every_cluster_decrypts_its_records_after_any_order_of_key_changes
         if history is not None and history.retiring is not None and retirement is history.retiring.keys.retirement:
             await delete_retained(retirement, *guards)
 
+    if seed in SEEDS_OF_0_6:
+        monkeypatch.setattr(RootRotation, "_rewrap_retained", lambda *_: [])
     monkeypatch.setattr(Retirement, "_delete_retained", delete)
     monkeypatch.setattr(KeyManager, "step", step)
     monkeypatch.setattr("holdfast.cluster.seal.reencryption.REQUESTS_GONE_MS", 0)

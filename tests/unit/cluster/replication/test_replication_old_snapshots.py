@@ -10,10 +10,21 @@ from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.retirement import Retirement
+from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.snapshot.restore import read_head
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.pki import create_ca
 from holdfast.server.snapshots.loaded import LoadedSnapshots
+
+
+async def do_nothing(*_: object) -> int:
+    return 0
+
+
+@pytest.fixture
+def rotation_of_0_6(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Leave the retained keyrings under their old wrapping key."""
+    monkeypatch.setattr(RootRotation, "_rewrap_retained", lambda *_: [])
 
 
 @pytest.fixture(autouse=True)
@@ -73,13 +84,11 @@ async def test_keys_that_only_the_promoted_cluster_retains_reach_a_later_seconda
         await rome.decrypt_everything()
 
 
+@pytest.mark.usefixtures("rotation_of_0_6")
 @virtual
 async def test_snapshot_is_rejected_only_if_it_needs_a_retained_keyring_that_cannot_be_opened(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def do_nothing(*_: object) -> int:
-        return 0
-
     async with clusters("London", "Paris", keys=True) as (london, paris):
         await london.put("shared/x", b"night")
         first = await save(london)
@@ -108,13 +117,11 @@ async def test_snapshot_is_rejected_only_if_it_needs_a_retained_keyring_that_can
 
 
 @pytest.mark.parametrize("mode", [Mode.DR, Mode.PERFORMANCE])
+@pytest.mark.usefixtures("rotation_of_0_6")
 @virtual
 async def test_secondary_that_is_activated_again_gets_the_keys_of_retained_keyrings(
     mode: Mode, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def do_nothing(*_: object) -> int:
-        return 0
-
     async with clusters("London", "Paris", keys=True) as (london, paris):
         await london.put("shared/x", b"night")
         first = await save(london)
@@ -136,6 +143,37 @@ async def test_secondary_that_is_activated_again_gets_the_keys_of_retained_keyri
 
         await paris.decrypt_everything()
         assert await paris.get("shared/x") == b"night"
+
+
+@virtual
+async def test_rotation_keeps_retained_keyrings_readable_for_a_later_chained_secondary(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with clusters("London", "Paris", "Oslo", keys=True) as (london, paris, oslo):
+        await paris.follow(london, Mode.PERFORMANCE)
+        await london.put("shared/x", b"night")
+        first = await save(london)
+        await london.drop_old_terms()
+        with monkeypatch.context() as slow:
+            slow.setattr(Retirement, "step", do_nothing)
+            await restore(london, first, tmp_path)
+            await london.leader()
+            await paris.catch_up(london)
+            await london.hears_from_secondaries()
+            await london.rotate_root_key()
+            during_reencryption = await save(london)
+        await until(lambda: not london.retains_keyrings and not paris.retains_keyrings, "both retire their keyrings")
+        await oslo.follow(paris)
+        await london.drop_old_terms()
+        monkeypatch.setattr(Retirement, "step", do_nothing)
+
+        await force_restore(london, during_reencryption, tmp_path)
+        await london.restart()
+        await paris.catch_up(london)
+        await oslo.catch_up(paris)
+
+        await oslo.decrypt_everything()
+        assert await oslo.get("shared/x") == b"night"
 
 
 @virtual
