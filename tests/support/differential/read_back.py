@@ -13,6 +13,7 @@ import random
 import re
 from collections.abc import Iterator, Mapping
 from fnmatch import fnmatchcase
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -23,6 +24,7 @@ from support.differential.comparison import Difference
 from support.differential.session import Session
 from support.issuer import issuer
 from support.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
+from support.running import eventually
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 FOLDER = ROOT / "tests/integration/differential/read_back"
@@ -210,9 +212,10 @@ def _enable(api: Session, mount: str) -> None:
 
 def _served(api: Session) -> tuple[dict[str, Operation], set[str], set[str]]:
     """Return Vault's writes with parameters that Holdfast serves, and Vault's readable and deletable paths."""
-    ours, theirs = (
-        list(operations(server.send("GET", "sys/internal/specs/openapi").body)) for server in api.servers[:2]
-    )
+    holdfast, vault = (partial(server.send, "GET", "sys/internal/specs/openapi") for server in api.servers[:2])
+    ours = list(operations(holdfast().body))
+    # Vault fails a request that it cannot audit within seconds, and this response is large.
+    theirs = list(operations(eventually(lambda: (reply := vault()).status == 200 and reply.body, "Vault's routes")))
     by_verb: dict[str, dict[str, Operation]] = collections.defaultdict(dict)
     for operation in sorted(theirs, key=lambda operation: operation.path):
         if not (operation.lists_only or operation.is_public):

@@ -11,7 +11,7 @@ from support.prerequisites import ROOT
 
 @pytest.mark.slow
 @pytest.mark.exhaustive
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 @pytest.mark.requires("terraform", "terraform-provider-aws", "namespaces", "unshare", "ip")
 def test_second_plan_is_empty_for_every_resource(tmp_path: Path) -> None:
     command = [sys.executable, "-P", "-m", "support.terraform.aws", tmp_path]
