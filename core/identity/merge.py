@@ -2,6 +2,7 @@
 
 The surviving entity receives the others' aliases, groups, policies and MFA secrets; their metadata is discarded. A
 token keeps its original entity ID, which immediately resolves to the survivor in one step, even after further merges.
+The survivor records the others' names, so that a resource policy that denies one of them still applies.
 
 A merge finds MFA secrets by listing them, so it conflicts with a concurrent enrollment.
 """
@@ -17,6 +18,7 @@ from holdfast.core.identity.directory import Directory
 from holdfast.core.identity.membership import with_groups
 from holdfast.core.identity.records import ALIASES_MAX, MERGED_MAX, Alias, Entity
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.storage.feature_level import FeatureLevel
 
 
 async def merge(
@@ -52,6 +54,8 @@ async def merge(
         merged=merged,
         updated=now,
     )
+    if await directory.feature_level() >= FeatureLevel.V0_7:
+        entity = msgspec.structs.replace(entity, merged_names=_merged_names(into, others))
     entity = await with_groups(directory, entity, join=[id_ for source in others for id_ in source.groups], leave=())
     for source in others:
         directory.drop_entity(source)
@@ -59,6 +63,11 @@ async def merge(
     # Earlier merged IDs are rewritten too, because they pointed to the entities deleted here.
     await directory.put_entity(entity, into)
     return entity
+
+
+def _merged_names(into: Entity, others: Sequence[Entity]) -> tuple[str, ...]:
+    earlier = (name for source in (into, *others) for name in source.merged_names or ())
+    return tuple(dict.fromkeys([*earlier, *(source.name for source in others)]))
 
 
 def _merge_aliases(into: Entity, others: Sequence[Entity], keep: Sequence[str], *, force: bool) -> tuple[Alias, ...]:

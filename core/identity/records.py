@@ -75,6 +75,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     aliases: tuple[Alias, ...] = ()
     groups: tuple[str, ...] = ()
     merged: tuple[str, ...] = ()
+    merged_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """The names of the entities that were merged into it, which denials still match. Stored from feature level 6."""
     written_policies: tuple[str, ...] = ()
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False

@@ -103,6 +103,8 @@ class Subject:
     metadata: Mapping[str, str] = field(default_factory=dict, repr=False)
     aliases: Mapping[str, AliasFacts] = field(default_factory=dict, repr=False)
     groups: tuple[GroupFacts, ...] = field(default=(), repr=False)
+    merged_names: tuple[str, ...] = field(default=(), repr=False)
+    """The names of the entities that were merged into this one. Only denials use them."""
 
 
 @dataclass(frozen=True, eq=False)

@@ -249,9 +249,9 @@ def _principal_matches(principal: str, caller: Caller, *, exempts: bool) -> bool
     A user matches the entity with that name, a role matches tokens with that policy, and an account matches everyone.
     exempts: whether the ARN is a NotPrincipal, so that a match exempts the caller from the Deny statement.
 
-    Ambiguous cases result in denial. A Principal may use wildcards and ignores the case of an entity's name, whereas a
-    NotPrincipal must name the entity exactly. An unsupported ARN, which only an older stored policy can contain,
-    matches everyone as a Principal and nobody as a NotPrincipal.
+    Ambiguous cases result in denial. A Principal may use wildcards, ignores the case of an entity's name, and matches
+    the entities that were merged into it, whereas a NotPrincipal must name the entity exactly. An unsupported ARN,
+    which only an older stored policy can contain, matches everyone as a Principal and nobody as a NotPrincipal.
     """
     parsed = _parse_principal(principal)
     if parsed is None:
@@ -262,6 +262,8 @@ def _principal_matches(principal: str, caller: Caller, *, exempts: bool) -> bool
     names = caller.policies if kind == "role" else () if caller.facts is None else (caller.facts.name,)
     if exempts:
         return _last(path).lower() in names if kind == "role" else path in names or _last(path) in names
+    if kind == "user" and caller.facts is not None:
+        names = (*names, *caller.facts.merged_names)
     patterns = (pattern.lower().replace("[", "[[]") for pattern in (path, _last(path)))
     return any(fnmatch.fnmatchcase(name.lower(), pattern) for pattern in patterns for name in names)
 
