@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.network.guard import BREAK_GLASS, MOUNT, NETWORK_NAME, RULES_NAME, NetworkGuard, rules_path
-from holdfast.core.network.matching import NO_ROUTE, FindProblem
+from holdfast.core.network.matching import LITERAL_PLUS, NO_MOUNT, NO_ROUTE, FindProblem
 from holdfast.core.network.rules import (
     NETWORKS_MAX,
     RULES_MAX,
@@ -47,6 +47,11 @@ OPEN_S_MAX = 24 * 3600
 _CEREMONY_PATH = "auth/token/root"
 
 _FORCE = Boolean("Apply the change even if it locks out the caller's own address.", default=False)
+
+_WARNINGS = {
+    NO_MOUNT: f"{NO_MOUNT} until one is created there",
+    LITERAL_PLUS: f'{LITERAL_PLUS}: write one rule for each path, or end the path with "*"',
+}
 
 _RULE: Mapping[str, Field] = {
     "path": PathPattern(
@@ -159,7 +164,7 @@ class NetworkEngine:
         if problem == NO_ROUTE:
             raise InvalidArgument(f"{problem}: see `holdfast path-help` for the mount's paths", field="path")
         await _write(ctx, view)
-        return Response(warnings=(f"{problem} until one is created there",) if problem else ())
+        return Response(warnings=(_WARNINGS[problem],) if problem else ())
 
     async def _report(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002
         return Response(data={"node_id": self._node_id, "rules": self._guard.report.report(ctx.scope.id)})

@@ -14,11 +14,20 @@ FindProblem = Callable[[Scope, str], Awaitable[str]]
 
 NO_MOUNT = "the rule's path is not in any mount or namespace, so the rule restricts nothing"
 NO_ROUTE = "the rule's path is neither a path nor an object of its mount, so the rule restricts nothing"
+LITERAL_PLUS = '"+" is not a wildcard in a network rule, so the rule restricts only a path that contains "+" itself'
 
 _BUILT_IN = ("sys/", "auth/token/", "identity/", "cubbyhole/")
 
 
 async def find_problem(
+    txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
+) -> str:
+    """Return NO_ROUTE, LITERAL_PLUS or NO_MOUNT if a rule's path seems to be a mistake, and otherwise ""."""
+    problem = await _find_missing_target(txn, scope, path, patterns_of)
+    return LITERAL_PLUS if problem != NO_ROUTE and "+" in path.split("/") else problem
+
+
+async def _find_missing_target(
     txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
 ) -> str:
     """Return NO_MOUNT or NO_ROUTE if a rule's path matches no request at present, and otherwise ""."""

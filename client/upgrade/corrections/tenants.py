@@ -43,6 +43,21 @@ CORRECTIONS = (
         check=find_groups_without_alias,
     ),
     Correction(
+        area="denials of merged entities",
+        change="From feature level 6, a resource policy that denies an entity also denies the one into which it is"
+        " merged, instead of no longer applying",
+        action="After earlier merges, add the target to the `Deny` statements that name a source",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
+        area="`+` in a network rule",
+        change="Writing a rule with this path segment returns a warning, and `operator diagnose` reports it",
+        action="`+` is not a wildcard here: write one rule for each path",
+        reason="security",
+        check="your clients and scripts",
+    ),
+    Correction(
         area="first logins without the primary",
         change="Their tokens can look up mounts and capabilities, which `vault kv` and the web UI need",
         action="",

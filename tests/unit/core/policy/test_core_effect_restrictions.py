@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from itertools import product
+from itertools import pairwise, product
 from typing import Any
 
 import pytest
 from support.core_node import CoreNode
+from support.feature_levels import set_level
 from support.node.pki import pki
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome
@@ -22,6 +23,7 @@ from holdfast.engines.kv.records import decode_secret
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import InvalidArgument, NotFound, NotLeader, PermissionDenied, Unauthenticated
 from holdfast.storage.batch import Batch
+from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.transaction import Transaction
 
 ALL = "create read update patch delete list"
@@ -156,6 +158,39 @@ async def test_a_resource_policy_matches_every_spelling_of_a_principal(principal
     await node.ask("update", "secret/resource-policy/a", denial(principal))
     with pytest.raises(PermissionDenied, match="resource policy"):
         await node.ask("read", "secret/data/a", token=builder)
+
+
+async def merged_users(node: CoreNode) -> list[str]:
+    """Merge "bob" into "bea" and then into "ann", and return the tokens that they had before."""
+    logins = [await login(node, name, rule("secret/*", ALL)) for name in ("bob", "bea", "ann")]
+    for source, target in pairwise(logins):
+        merge = {"from_entity_ids": [source["entity_id"]], "to_entity_id": target["entity_id"], "force": True}
+        await node.ask("update", "identity/entity/merge", merge)
+    return [auth["client_token"] for auth in logins]
+
+
+@pytest.mark.parametrize(
+    ("principal", "element"),
+    [("user/bob", "Principal"), ("user/team/Bea", "Principal"), ("user/b*", "Principal"), ("user/bob", "NotPrincipal")],
+)
+async def test_a_merge_neither_lifts_a_denial_nor_extends_an_exemption(principal: str, element: str) -> None:
+    node = await start()
+    await put(node, "denied", "other")
+    await node.ask("update", "secret/resource-policy/denied", denial(principal, element=element))
+    await node.ask("update", "secret/resource-policy/other", denial("user/carl"))
+    for user in await merged_users(node):
+        await node.ask("read", "secret/data/other", token=user)
+        with pytest.raises(PermissionDenied, match="resource policy"):
+            await node.ask("read", "secret/data/denied", token=user)
+
+
+async def test_a_merge_below_level_6_stores_no_name_that_older_nodes_would_ignore() -> None:
+    node = await start()
+    await set_level(node, FeatureLevel.V0_6)
+    await put(node, "a")
+    await node.ask("update", "secret/resource-policy/a", denial("user/bob"))
+    for user in await merged_users(node):
+        assert (await node.ask("read", "secret/data/a", token=user))["data"] == {"a": "b"}
 
 
 async def test_wildcard_in_not_principal_grants_no_exemption() -> None:
@@ -343,6 +378,15 @@ async def test_a_network_rule_that_cannot_match_is_rejected_or_reported() -> Non
     txn.put(rules_path(ROOT), NetworkRules(rules={"old": NetworkRule(path="transit/team/k", allowed=())}).encode())
     await node.consensus.propose(txn.batch(), timeout_s=1)
     assert await findings(node) == [("sys/network-rules/rule/old", True)]
+
+
+@pytest.mark.parametrize("path", ["secret/data/+/db", "secret/+", "+/data/app", "secret/data/+/*"])
+async def test_a_network_rule_with_a_policy_wildcard_is_reported(path: str) -> None:
+    node = await start()
+    [warning] = await restrict(node, path, "staged")
+    assert '"+" is not a wildcard' in warning
+    assert await findings(node) == [("sys/network-rules/rule/r", False)]
+    assert await restrict(node, "secret/data/c++", "staged") == ()
 
 
 # --- audit
