@@ -27,6 +27,9 @@ _TIMEOUT_S = 10
 _ALREADY_DONE = ("noSuchAttribute", "attributeOrValueExists")
 """The LDAP results that mean that an operation of a revocation has nothing left to change."""
 
+_ACTIVE_DIRECTORY = frozenset((b"1.2.840.113556.1.4.800", b"1.2.840.113556.1.4.1851"))
+"""The capabilities that Active Directory's Domain Services and Lightweight Directory Services announce."""
+
 
 class LdapClient:
     """The LDAP operations that the engine uses."""
@@ -165,7 +168,7 @@ def _undo(connection: Any, step: Step, missed: list[Step], until: Deadline) -> N
         elif len(parts := _split(step)) > 1:  # a modification is atomic, so one rejected change prevents the others
             attempt_all(partial(_undo, connection, part, missed, until) for part in parts)
         elif error.code not in _ALREADY_DONE and not (
-            error.code == "unwillingToPerform" and _is_removed(connection, step)
+            error.code == "unwillingToPerform" and _is_removed(connection, step) and _is_active_directory(connection)
         ):
             raise
 
@@ -183,7 +186,7 @@ def _is_removed(connection: Any, step: Step) -> bool:
     """Return whether an LDAP operation only deletes one attribute value, and the entry already lacks that value.
 
     This check is needed because Active Directory returns an unspecific error for removing a user from a group that the
-    user is not in.
+    user is not in. Other directories return that error if they are read-only, and then their copy may be outdated.
     """
     if step.how != "modify" or [(how, len(values)) for how, _, values in step.changes] != [("delete", 1)]:
         return False
@@ -193,6 +196,18 @@ def _is_removed(connection: Any, step: Step) -> bool:
             return not connection.compare(step.dn, name, value)
     except _LdapRejected as error:
         return error.code == "noSuchAttribute"
+
+
+def _is_active_directory(connection: Any) -> bool:
+    """Return whether the server's root entry identifies it as Active Directory, as Samba's also does."""
+    with suppress(_LdapRejected), _translate_errors():
+        connection.search("", "(objectClass=*)", "BASE", attributes=["supportedCapabilities"])
+        return any(
+            _ACTIVE_DIRECTORY.intersection(values or ())
+            for entry in connection.response or ()
+            for values in entry.get("raw_attributes", {}).values()
+        )
+    return False
 
 
 def _replace_password(connection: Any, config: Config, dn: str, password: str) -> None:

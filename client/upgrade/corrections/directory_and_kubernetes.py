@@ -33,7 +33,8 @@ CORRECTIONS = (
         area="LDAP referrals and time limits",
         change="An LDAP change or bind fails if its result is `referral`, as from a read-only replica, or"
         " `timeLimitExceeded`. Revocations, check-ins and rotations used to succeed without effect, and a login"
-        " whose bind had exceeded the time limit accepted any password",
+        " whose bind had exceeded the time limit accepted any password. Removing a membership also fails at a read-only"
+        " replica that has not yet received it",
         action="List only writable servers in the `url` of an `ldap` secrets engine. If it had a replica, delete the"
         " dynamic accounts that have no lease, rotate the static roles, and check each library account out and in",
         reason="security",

@@ -453,6 +453,29 @@ async def test_a_new_dn_does_not_cause_the_skipped_first_rotation(directory: Sla
     assert logs_in(directory, dn, "earlier")
 
 
+@pytest.mark.parametrize("setting", ["readonly on", f"updatedn cn=replicator,{BASE}"])
+async def test_a_membership_that_a_stale_replica_lacks_is_not_revoked_there(tmp_path: Path, setting: str) -> None:
+    ports, joining = free_ports(2), JOINING.replace("{{.Username}}", "visitor")
+    role = {"creation_ldif": joining, "deletion_ldif": joining.replace("add:", "delete:")}
+    writable, replica = tmp_path / "writable", tmp_path / "replica"
+    writable.mkdir()
+    replica.mkdir()
+    with slapd(replica, ports=ports):  # creates the entries
+        pass
+    with (replica / "slapd.conf").open("a") as settings:
+        settings.write(f"{setting}\n")
+    with slapd(writable, ports=ports) as directory:
+        rig = await started(directory, web=role)
+        await rig.ask("update", "ldap/config", {"insecure_tls": True})  # each server has its own certificate
+        revoke = {"lease_id": (await rig.respond("read", "ldap/creds/web")).lease_id, "sync": True}
+    with slapd(replica, ports=ports), pytest.raises(FailedPrecondition):
+        await rig.ask("update", "sys/leases/revoke", revoke)
+    with slapd(writable, ports=ports) as directory:
+        assert f"member uid=visitor,{PEOPLE}" in people(directory)
+        await rig.ask("update", "sys/leases/revoke", revoke)
+        assert f"member uid=visitor,{PEOPLE}" not in people(directory)
+
+
 async def test_a_referral_from_a_read_only_replica_fails_every_change(tmp_path: Path) -> None:
     ports = free_ports(2)
     with slapd(tmp_path, ports=ports) as directory:
