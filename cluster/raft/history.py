@@ -26,7 +26,7 @@ class History(msgspec.Struct, frozen=True, array_like=True, gc=False):
     index: int = 0
     """The index of the no-op whose payload is the ID."""
     committed: bool = False
-    """Whether that entry is known to be committed. From then on, the node keeps the ID for good."""
+    """Whether that entry is known to be committed. From then on, the node keeps the ID permanently."""
 
     @property
     def since_founding(self) -> bool:

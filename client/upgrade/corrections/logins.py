@@ -56,7 +56,7 @@ CORRECTIONS = (
     Correction(
         area="agent's Kerberos principal",
         change="`holdfast agent` logs in with `keytab_path`, as `username` if that is set, and leaves the ticket cache"
-        " unchanged. **It logged in as whoever had a ticket in that cache**, or else as the keytab's first principal",
+        " unchanged. **It logged in as the cached principal**, or else as the keytab's first principal",
         action="Check the user in the metadata of each agent's token, and revoke the tokens of other users. To use the"
         " ticket cache, remove `keytab_path`. Correct or remove a `username` or `realm` that names another principal",
         reason="security",
