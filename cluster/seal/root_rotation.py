@@ -54,6 +54,7 @@ class RootRotation:
         self._unseal_members = unseal_members
         self._check_secondaries = check_secondaries
         self._runtime = runtime
+        self._not_rewrapped = 0  # the retained keyrings that the latest `prepare` left under an old wrapping key
 
     async def check(self) -> None:
         """Raise FailedPrecondition if the root key cannot be rotated now."""
@@ -82,6 +83,7 @@ class RootRotation:
         finally:
             keyring.close()
         rewrapped = self._rewrap_retained(retained.wrapped, wrapped, new_root_key)
+        self._not_rewrapped = len(retained.wrapped.keys() - {put.key for put in rewrapped})
         self._seal.expect_root_key(new_root_key)
         return Batch(
             puts=(Put(KEYRING_KEY, wrapped), Put(PUBLIC_KEY, public_key(new_root_key)), *renewal.puts, *rewrapped),
@@ -90,6 +92,14 @@ class RootRotation:
 
     async def finish(self) -> tuple[str, ...]:
         """Unseal the other nodes, once the batch is committed. Returns the ids of those that stay sealed."""
+        if self._not_rewrapped:
+            _log.warning(
+                "keyrings_not_rewrapped",
+                keyrings=self._not_rewrapped,
+                message="some retained keyrings stay under an old wrapping key, so a cluster that joins later may be"
+                " unable to read the snapshots that are saved now: save a new snapshot after the leader logs"
+                " keyrings_retired",
+            )
         sealed = tuple(result.node_id for result in await self._unseal_members() if not result.unsealed)
         _log.warning("root_key_rotated", sealed_nodes=sealed)
         return sealed

@@ -3,18 +3,21 @@
 from pathlib import Path
 
 import pytest
+from structlog.testing import capture_logs
 from support.clusters import clusters
 from support.clusters.replicating import until
 from support.keyed_restores import force_restore, restore, save
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
+from holdfast.cluster.seal import retained_keyrings
 from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.snapshot.restore import read_head
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.pki import create_ca
 from holdfast.server.snapshots.loaded import LoadedSnapshots
+from holdfast.storage.batch import Batch
 
 
 async def do_nothing(*_: object) -> int:
@@ -174,6 +177,36 @@ async def test_rotation_keeps_retained_keyrings_readable_for_a_later_chained_sec
 
         await oslo.decrypt_everything()
         assert await oslo.get("shared/x") == b"night"
+
+
+@pytest.mark.parametrize(
+    ("page_bytes", "unreadable", "expected"),
+    [(100_000, [], []), (1, [], [2]), (100_000, [b"\x01" * 100], [1])],
+    ids=["none", "beyond_the_page", "unreadable"],
+)
+@virtual
+async def test_rotation_logs_how_many_retained_keyrings_it_did_not_rewrap(
+    page_bytes: int, unreadable: list[bytes], expected: list[int], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with clusters("London", keys=True) as (london,):
+        await london.put("shared/x", b"night")
+        first = await save(london)
+        await london.drop_old_terms()
+        with monkeypatch.context() as slow, capture_logs() as lines:
+            slow.setattr(Retirement, "step", do_nothing)
+            slow.setattr(retained_keyrings, "PAGE_BYTES", page_bytes)
+            await restore(london, first, tmp_path)
+            await london.leader()
+            readable = [london.seal.rewrap_keyring(london.shared_keyring) for _ in range(2)]
+            puts = [retained_keyrings.retention_put(wrapped) for wrapped in (*readable, *unreadable)]
+            await london.raft.propose(Batch(puts=(retained_keyrings.MARKER, *puts)), timeout_s=10)
+
+            await london.rotate_root_key()
+
+            await london.restart()
+            assert await london.get("shared/x") == b"night"
+        assert [line["keyrings"] for line in lines if line["event"] == "keyrings_not_rewrapped"] == expected
+        await until(lambda: not london.retains_keyrings, "London retires them all")
 
 
 @virtual
