@@ -86,7 +86,8 @@ class Login:
                 token_data = client.logical.read("auth/token/lookup-self").data or {}
                 return {
                     "client_token": data["token"],
-                    "lease_duration": token_data.get("ttl", 0),
+                    # The last second is rounded to 0, which would mean that the token never expires.
+                    "lease_duration": token_data.get("ttl") or (1 if token_data.get("expire_time") else 0),
                     "renewable": token_data.get("renewable", False),
                 }
             response = client.logical.write(f"auth/{self.method.mount}/{path}", data)

@@ -22,4 +22,12 @@ CORRECTIONS = (
         reason="safety",
         check="your clients and scripts",
     ),
+    Correction(
+        area="agent's token file",
+        change="With the `token_file` method, `holdfast agent` reads the file again when its token has expired. A token"
+        " that it found in its last second used to count as never expiring",
+        action="",
+        reason="safety",
+        check="your clients and scripts",
+    ),
 )

@@ -112,6 +112,21 @@ def test_refused_renewal_is_repeated_while_the_login_fails(tmp_path: Path) -> No
     assert agent._health.login is State.CURRENT
 
 
+@pytest.mark.parametrize(("expire_time", "expected"), [("2030-01-01T00:00:00Z", "new"), (None, "old")])
+def test_token_file_is_read_again_after_its_last_second(tmp_path: Path, expire_time: str | None, expected: str) -> None:
+    file = tmp_path / "token"
+    file.write_text("old")
+    cluster = Cluster(**{"auth/token/lookup-self": LogicalResponse({"ttl": 0, "expire_time": expire_time})})
+    method = {"type": "token_file", "config": {"token_file_path": str(file)}}
+    agent = cluster.agent(passwords(tmp_path / "a"), auto_auth={"method": method})
+    del agent._login.log_in  # the scripted login
+    with mock.patch("holdfast.client.agent.login.Client", return_value=nullcontext(cluster.client)):
+        settle(agent)
+        file.write_text("new")
+        cluster.run(agent, 2)
+    assert cluster.client.token == expected
+
+
 def test_token_is_renewed_with_the_certificate_of_its_login(tmp_path: Path) -> None:
     method = {"type": "cert", "config": {"client_cert": "web.crt", "client_key": "web.key"}}
     cluster = Cluster(login=token(300), **{RENEW_SELF: token(300)})
