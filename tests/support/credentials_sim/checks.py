@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 
 from support.credentials_sim.model import Credential, Mount, Status
 from support.credentials_sim.world import World, now_s
@@ -25,6 +25,13 @@ def check_revoked(world: World) -> None:
                 raise Violation(f"revoked: {credential} logs in after a successful revocation")
             credential.is_verified_gone = True
             world.counts["revocations verified"] += 1
+
+
+async def check_interrupted(credentials: Iterable[Credential]) -> None:
+    """Check the leases of a failed revocation now, before a later step or their expiry hides a forgotten one."""
+    for credential in credentials:
+        if credential.mount.server.is_up and not credential.logs_in() and await lease_state(credential) == "held":
+            raise Violation(f"agreement: the lease of {credential} is valid, but it cannot log in")
 
 
 async def wait_for_none(world: World, find: Callable[[World], AsyncIterator[str]]) -> None:

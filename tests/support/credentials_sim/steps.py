@@ -202,10 +202,12 @@ async def _revoke(world: World, credential: Credential, route: str, covered: lis
     """Return whether a synchronous revocation has succeeded."""
     sync = world.chance(0.7)
     request = world.send(credential.site, "update", f"{credential.mount.namespace}sys/leases/{route}", {"sync": sync})
+    were_valid = [other for other in covered if other.status is Status.VALID]
     _advance(covered, Status.UNCERTAIN)
     if await disturbed(world, credential.site, credential.mount, request):
         _advance(covered, Status.REVOKED if sync else Status.QUEUED)
         return sync
+    await checks.check_interrupted(were_valid)
     return False
 
 
