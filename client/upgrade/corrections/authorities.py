@@ -124,7 +124,7 @@ CORRECTIONS = (
     Correction(
         area="certificate URLs",
         change="An issuer with templating but no URLs uses the mount's. A template that would not be expanded is"
-        " rejected",
+        " rejected, except that an issuer without templating accepts it with a warning",
         action="Enable templating in the write that sets a template. Reissue certificates that lack valid URLs",
         reason="Vault",
         check=find_wrong_urls,

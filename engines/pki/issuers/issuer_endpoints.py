@@ -280,13 +280,26 @@ async def update_issuer(ctx: HandlerContext, view: StorageView) -> Response:
         urls = msgspec.structs.replace(
             urls, **url_changes, templating=urls.templating if templating is None else templating
         )
-        check_templates(urls, "enable_aia_url_templating")
+        if urls.templating:  # otherwise a later write may enable it, as release 0.6.0 allowed
+            check_templates(urls, "enable_aia_url_templating")
         changes["urls"] = None if urls == Urls() else urls
         emptied = {*issuer.cleared_urls, *_names_of_urls(issuer.urls)} - _names_of_urls(urls)
         changes["cleared_urls"] = tuple(sorted(emptied)) if _names_of_urls(urls) else ()
     records.save(view, f"issuers/{issuer_id}", msgspec.structs.replace(issuer, **changes))
     await reconciliation.reconcile(view, ctx.now)
-    return Response(data=await _issuer_to_response(ctx, view, issuer_id, await _load(view, issuer_id)))
+    issuer = await _load(view, issuer_id)
+    return Response(data=await _issuer_to_response(ctx, view, issuer_id, issuer), warnings=_url_warnings(issuer.urls))
+
+
+def _url_warnings(urls: Urls | None) -> tuple[str, ...]:
+    if urls is None or urls.templating:
+        return ()
+    return tuple(
+        f"{name} has a template that would not be expanded: set enable_aia_url_templating=true before you issue"
+        " certificates"
+        for name in URLS
+        if any("{{" in url for url in getattr(urls, name))
+    )
 
 
 async def resolve_algorithm(view: StorageView, issuer: Issuer, requested: str) -> str:

@@ -73,11 +73,26 @@ async def test_issuer_with_templating_and_no_urls_uses_those_of_the_mount():
     assert b"http://ca.test/ocsp" in (await issued(node)).tbs_certificate_bytes
 
 
-@pytest.mark.parametrize("path", ["config/urls", "issuer/default"])
-async def test_template_without_templating_is_rejected(path):
+@pytest.mark.parametrize(
+    ("path", "data"),
+    [
+        ("config/urls", {"ocsp_servers": "{{cluster_path}}/ocsp"}),
+        ("issuer/default", {"ocsp_servers": "{{unknown}}/ocsp", "enable_aia_url_templating": True}),
+    ],
+)
+async def test_template_that_would_not_be_expanded_is_rejected(path, data):
     node = await pki()
     with pytest.raises(InvalidArgument, match="would not be expanded"):
-        await node.ask("update", f"pki/{path}", {"ocsp_servers": "{{cluster_path}}/ocsp"})
+        await node.ask("update", f"pki/{path}", data)
+
+
+async def test_issuer_accepts_a_template_before_templating_is_enabled_with_a_warning():
+    node = await pki()
+    await node.ask("update", "pki/config/cluster", {"path": "http://ca.test"})
+    [warning] = (await node.respond("patch", "pki/issuer/default", {"ocsp_servers": "{{cluster_path}}/ocsp"})).warnings
+    assert "would not be expanded" in warning
+    assert not (await node.respond("patch", "pki/issuer/default", {"enable_aia_url_templating": True})).warnings
+    assert b"http://ca.test/ocsp" in (await issued(node)).tbs_certificate_bytes
 
 
 @pytest.mark.both_modes
