@@ -164,6 +164,8 @@ class NetworkEngine:
         if problem == NO_ROUTE:
             raise InvalidArgument(f"{problem}: see `holdfast path-help` for the mount's paths", field="path")
         await _write(ctx, view)
+        if problem == LITERAL_PLUS and ctx.vault_api:  # released clients expect 204, and a warning makes it 200
+            return Response()
         return Response(warnings=(_WARNINGS[problem],) if problem else ())
 
     async def _report(self, ctx: HandlerContext, view: StorageView) -> Response:  # noqa: ARG002

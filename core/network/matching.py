@@ -22,9 +22,9 @@ _BUILT_IN = ("sys/", "auth/token/", "identity/", "cubbyhole/")
 async def find_problem(
     txn: Transaction, scope: Scope, path: str, patterns_of: Callable[[Mount], Sequence[Pattern]]
 ) -> str:
-    """Return NO_ROUTE, LITERAL_PLUS or NO_MOUNT if a rule's path seems to be a mistake, and otherwise ""."""
+    """Return NO_ROUTE, NO_MOUNT or LITERAL_PLUS if a rule's path seems to be a mistake, and otherwise ""."""
     problem = await _find_missing_target(txn, scope, path, patterns_of)
-    return LITERAL_PLUS if problem != NO_ROUTE and "+" in path.split("/") else problem
+    return problem or (LITERAL_PLUS if "+" in path.split("/") else "")
 
 
 async def _find_missing_target(

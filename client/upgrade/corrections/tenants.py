@@ -52,7 +52,7 @@ CORRECTIONS = (
     ),
     Correction(
         area="`+` in a network rule",
-        change="Writing a rule with this path segment returns a warning, and `operator diagnose` reports it",
+        change="`operator diagnose` reports a rule with this path segment, and writing one over gRPC returns a warning",
         action="`+` is not a wildcard here: write one rule for each path",
         reason="security",
         check="your clients and scripts",
