@@ -44,8 +44,10 @@ def get(path):
 
 with loopback_world(folder, 3, *setup, host=host) as world:
     clock = wrong_clock("all", 3600).inject(world)
-    put("clock", 1)
-    assert (get("clock").created_time - datetime.now(UTC)).total_seconds() > 3000
+    def time_is_ahead():
+        put("clock", 1)
+        return (get("clock").created_time - datetime.now(UTC)).total_seconds() > 3000
+    eventually(time_is_ahead, "the cluster's time follows the voters' next readings")
     clock.heal()
 
     for n in range(20):
