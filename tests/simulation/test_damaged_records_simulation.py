@@ -24,6 +24,8 @@ IN_CI = ("kv", "transform", "pki-revocation", "auth-cert", "tokens", "import")
 RESTRICTIONS = re.compile(r"/mount/[^/]+/(policy|taken|revoked)/")
 """Resource policies and lists of revoked certificates. A request that needs one must notice its loss."""
 
+CA_SUMMARY = re.compile(r"(.+)/revoked/([0-9a-f]{32})")
+
 READERS_MAX = 6
 """How many of the requests and jobs that read a record meet it damaged."""
 
@@ -54,7 +56,10 @@ class Damage:
         world = self.world
         path = "/".join(world._decrypt_path(world.leader, key))
         others = {other: value for other, value in state.records[world.leader].items() if other != key}
+        is_empty = self.summarizes_no_revocation(path, others)
         for how, content in (("removed", None), ("garbled", GARBAGE), ("replaced by text", b"some text")):
+            if content is None and is_empty:
+                continue
             damaged = {} if content is None else {key: self.node._barrier().encrypt(key, content)}
             await world.restore(replace(state, records={world.leader: others | damaged}))
             self.reported.clear()
@@ -65,6 +70,13 @@ class Damage:
             world.trace.lines.clear()
             world.counts["reports"] += len(self.reported)
             self.reported.clear()
+
+    def summarizes_no_revocation(self, path: str, others: dict[bytes, bytes]) -> bool:
+        """Return whether a record is the summary of a CA without a page, so that no revocation is lost with it."""
+        if not (summary := CA_SUMMARY.fullmatch(path)):
+            return False
+        paths = ("/".join(self.world._decrypt_path(self.world.leader, key)) for key in others)
+        return not any(other.startswith(summary.expand(r"\1/taken/\2/")) for other in paths)
 
     async def run(self, subject):
         try:
