@@ -141,6 +141,18 @@ class Release:
     def leader(self) -> str:
         return self.read("sys/storage/raft/autopilot/state")["leader"]
 
+    def replace(self, objects: str, flags: str = "") -> None:
+        """Delete pods or claims that the StatefulSet creates again, and wait until the originals are gone.
+
+        kubectl's own wait can miss a deletion if an object with the same name follows at once, and then never ends.
+        """
+        show_uids = "--no-headers -o custom-columns=:metadata.uid"
+        originals = set(self.run(f"kubectl get {objects} {show_uids}").split())
+        self.run(f"kubectl delete --wait=false {flags} {objects}")
+        wait_for(
+            lambda: originals.isdisjoint(self.run(f"kubectl get pod,pvc {show_uids}").split()), f"{objects} are deleted"
+        )
+
     def wait_until_started(self) -> None:
         wait_for(lambda: self.pods_that_are("started") == self.pod_names(), "all pods have started")
 

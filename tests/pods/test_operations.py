@@ -60,7 +60,7 @@ def test_replacing_the_leaders_volume_fails_no_request(cluster: Release) -> None
     show_volume = f"kubectl get pvc data-{leader} -o jsonpath={{.spec.volumeName}}"
     before = cluster.run(show_volume)
     with cluster.traffic():
-        cluster.run(f"kubectl delete pvc/data-{leader} pod/{leader}")
+        cluster.replace(f"pvc/data-{leader} pod/{leader}")
     assert cluster.run(show_volume) != before
 
 
@@ -81,7 +81,7 @@ def test_lost_quorum_is_recovered_from_one_volume(cluster: Release) -> None:
     data = "-data-dir=/var/lib/holdfast/data"
     others = [pod for pod in cluster.pod_names() if pod != survivor]
     with cluster.interrupted_traffic() as failures:
-        cluster.run(f"kubectl delete --grace-period=1 {' '.join(f'pvc/data-{pod} pod/{pod}' for pod in others)}")
+        cluster.replace(" ".join(f"pvc/data-{pod} pod/{pod}" for pod in others), "--grace-period=1")
         wait_for(lambda: not cluster.pods_that_are("ready"), "the survivor leaves the Service")
         cluster.run(re.search("`(kubectl debug .*?)`", PAGE)[1].replace("vault-0", survivor))
         # The copy is ready only without the node's probes, which would kill it during the recovery.

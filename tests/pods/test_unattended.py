@@ -127,7 +127,7 @@ def dump_namespace(release: Release) -> str:
 
 def test_application_reads_terraforms_secret_before_and_after_all_pods_are_deleted(installed: Release) -> None:
     assert read_as_application(installed) == "correct-horse"
-    installed.run("kubectl delete pod vault-{0,1,2}")
+    installed.replace("pod vault-{0,1,2}")
     installed.wait_until_ready()
     assert read_as_application(installed) == "correct-horse"
 
@@ -136,7 +136,7 @@ def test_backup_is_restored_after_all_volumes_are_lost(installed: Release) -> No
     unseal_keys = decrypt_unseal_keys(installed)
     earlier = list_backups(installed)
     backup = max(wait_for(lambda: list_backups(installed) - earlier, "a backup has the secret"))
-    installed.run("kubectl delete pvc/data-vault-{0,1,2} pod/vault-{0,1,2}")
+    installed.replace("pvc/data-vault-{0,1,2} pod/vault-{0,1,2}")
     backups = list_backups(installed)
     installed.wait_until_started()
     wait_for(lambda: "snapshots.target" in installed.holdfast("status 2>&1 || true"), "the pods decline to initialize")
@@ -148,7 +148,7 @@ def test_backup_is_restored_after_all_volumes_are_lost(installed: Release) -> No
     installed.wait_until_ready()
     installed.run("kubectl exec -i vault-0 -- holdfast login -", installed.token)
     installed.run(restore.replace("snapshot restore", "snapshot restore -yes -force"))
-    installed.run("kubectl delete pod vault-{0,1,2}")
+    installed.replace("pod vault-{0,1,2}")
     installed.wait_until_ready()
     assert read_as_application(installed) == "correct-horse"
     assert backups <= list_backups(installed)
