@@ -71,5 +71,6 @@ async def policies_of(view: StorageView, entity_id: str) -> EntityPolicies:
         },
         tuple(GroupFacts(group.id, group.name, group.metadata) for group in groups),
         entity.merged_names or (),
+        entity.former_names or (),
     )
     return EntityPolicies(entity.id, subject, {policy: tuple(origins) for policy, origins in sources.items()})

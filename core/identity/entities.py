@@ -12,10 +12,11 @@ from holdfast.core.identity.context import alias_mounts, delete_site_records, di
 from holdfast.core.identity.directory import Directory, default_name, new_id
 from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.merge import merge
-from holdfast.core.identity.records import MERGED_MAX, Entity
+from holdfast.core.identity.records import MERGED_MAX, Entity, with_former_names
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import (
     Boolean,
+    FeatureLevel,
     Field,
     HandlerContext,
     Operation,
@@ -179,6 +180,8 @@ async def _write(ctx: HandlerContext, view: StorageView) -> Response:
     changes |= fields.metadata_attributes(ctx.data["metadata"]) | fields.policy_attributes(ctx.data.get("policies"))
     entity = msgspec.structs.replace(entity, **changes)
     await effects.authorize_write(ctx, effects.WRITE_ENTITY, before, entity)
+    if before is not None and before.name != entity.name and await entities.feature_level() >= FeatureLevel.V0_7:
+        entity = with_former_names(entity, [before.name])
     await entities.put_entity(entity, before)
     if before is not None and ctx.like_vault:
         return Response()

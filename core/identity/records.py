@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable
 from datetime import datetime
 from typing import TypeVar
 
@@ -33,6 +34,9 @@ MEMBERS_MAX = 1000
 
 MERGED_MAX = 256
 """The maximum number of entities merged into one."""
+
+FORMER_NAMES_MAX = 256
+"""The number of former names that an entity keeps: the most recent ones."""
 
 
 class Alias(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,6 +81,8 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
     merged: tuple[str, ...] = ()
     merged_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
     """The names of the entities that were merged into it, which denials still match. Stored from feature level 6."""
+    former_names: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    """The names that it or a merged entity had before a rename, oldest first. Stored from feature level 6."""
     written_policies: tuple[str, ...] = ()
     """The client's spelling of `policies`, if it differs."""
     metadata_cleared: bool = False
@@ -85,6 +91,13 @@ class Entity(msgspec.Struct, frozen=True, kw_only=True):
 
     def __repr__(self) -> str:
         return f"<Entity {self.id}>"
+
+
+def with_former_names(entity: Entity, names: Iterable[str]) -> Entity:
+    """Return the entity with `names` as its most recent former names. The caller must check for feature level 6."""
+    newest_first = dict.fromkeys(reversed([*(entity.former_names or ()), *names]))
+    kept = tuple(newest_first)[:FORMER_NAMES_MAX]
+    return msgspec.structs.replace(entity, former_names=kept[::-1] or msgspec.UNSET)
 
 
 class GroupType(enum.StrEnum):

@@ -105,6 +105,8 @@ class Subject:
     groups: tuple[GroupFacts, ...] = field(default=(), repr=False)
     merged_names: tuple[str, ...] = field(default=(), repr=False)
     """The names of the entities that were merged into this one. Only denials use them."""
+    former_names: tuple[str, ...] = field(default=(), repr=False)
+    """The names that it or a merged entity had before a rename. Only denials use them."""
 
 
 @dataclass(frozen=True, eq=False)

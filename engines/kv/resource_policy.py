@@ -252,6 +252,9 @@ def _principal_matches(principal: str, caller: Caller, *, exempts: bool) -> bool
     Ambiguous cases result in denial. A Principal may use wildcards, ignores the case of an entity's name, and matches
     the entities that were merged into it, whereas a NotPrincipal must name the entity exactly. An unsupported ARN,
     which only an older stored policy can contain, matches everyone as a Principal and nobody as a NotPrincipal.
+
+    A Principal also matches an entity's former names, but not through a wildcard: `entity_*` or `guest-*` describes a
+    class of names, which a rename is meant to leave.
     """
     parsed = _parse_principal(principal)
     if parsed is None:
@@ -263,6 +266,9 @@ def _principal_matches(principal: str, caller: Caller, *, exempts: bool) -> bool
     if exempts:
         return _last(path).lower() in names if kind == "role" else path in names or _last(path) in names
     if kind == "user" and caller.facts is not None:
+        spellings = (path.lower(), _last(path).lower())
+        if any(name.lower() in spellings for name in caller.facts.former_names):
+            return True
         names = (*names, *caller.facts.merged_names)
     patterns = (pattern.lower().replace("[", "[[]") for pattern in (path, _last(path)))
     return any(fnmatch.fnmatchcase(name.lower(), pattern) for pattern in patterns for name in names)

@@ -43,10 +43,11 @@ CORRECTIONS = (
         check=find_groups_without_alias,
     ),
     Correction(
-        area="denials of merged entities",
-        change="From feature level 6, a resource policy that denies an entity also denies the one into which it is"
-        " merged, instead of no longer applying",
-        action="After earlier merges, add the target to the `Deny` statements that name a source",
+        area="denials of renamed and merged entities",
+        change="From feature level 6, a resource policy that denies an entity by name still applies after the entity is"
+        " renamed, or merged into another",
+        action="After earlier renames and merges, add the current name to the `Deny` statements that have the old one."
+        " To end a denial, edit the statement",
         reason="security",
         check="your clients and scripts",
     ),

@@ -22,6 +22,7 @@ pytestmark = pytest.mark.slow
 GATED: dict[str, str] = {
     "core.vault_mode.state:Setting.omits_unset": "only a new cluster sets it without `stores_omission_of_unset_fields`",
     "core.identity.records:Alias.site": "only mounts with `local_aliases` have sites",
+    "core.identity.records:Entity.former_names": "a rename or a merge stores it from level 6",
     "core.identity.records:Entity.merged_names": "`merge` stores it from level 6",
     "core.mounts.table:Mount.local_aliases": "the parameter needs level 6",
     "auth.azure.engine:Role.vault_matching": "the parameter needs level 6",

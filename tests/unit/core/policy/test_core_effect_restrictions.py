@@ -13,6 +13,7 @@ from support.node.pki import pki
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome
 from holdfast.core.audit import AuditBroker
+from holdfast.core.identity.records import FORMER_NAMES_MAX
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.network.guard import rules_path
@@ -191,6 +192,73 @@ async def test_a_merge_below_level_6_stores_no_name_that_older_nodes_would_ignor
     await node.ask("update", "secret/resource-policy/a", denial("user/bob"))
     for user in await merged_users(node):
         assert (await node.ask("read", "secret/data/a", token=user))["data"] == {"a": "b"}
+
+
+async def rename(node: CoreNode, auth: dict[str, Any], *names: str) -> None:
+    for name in names:
+        await node.ask("update", f"identity/entity/id/{auth['entity_id']}", {"name": name})
+
+
+async def is_denied(node: CoreNode, auth: dict[str, Any], principal: str, element: str = "Principal") -> bool:
+    await node.ask("update", "secret/resource-policy/a", denial(principal, element=element))
+    try:
+        await node.ask("read", "secret/data/a", token=auth["client_token"])
+    except PermissionDenied as error:
+        if "resource policy" not in str(error):
+            raise
+        return True
+    return False
+
+
+@pytest.mark.parametrize("steps", list(product(("rename", "merge"), repeat=3)), ids="-".join)
+async def test_a_denial_follows_an_entity_through_renames_and_merges(steps: tuple[str, ...]) -> None:
+    node = await start()
+    await put(node, "a")
+    user = current = await login(node, "name0", rule("secret/*", ALL))
+    bystander = await login(node, "bystander", rule("secret/*", ALL))
+    for number, step in enumerate(steps, 1):
+        name = f"name{number}"
+        if step == "merge":
+            source, current = current, await login(node, name, rule("secret/*", ALL))
+            merge = {"from_entity_ids": [source["entity_id"]], "to_entity_id": current["entity_id"], "force": True}
+            await node.ask("update", "identity/entity/merge", merge)
+        else:
+            await rename(node, current, name)
+        for earlier in range(number):
+            assert await is_denied(node, current, f"user/team/NAME{earlier}")
+            assert await is_denied(node, current, f"user/name{earlier}", "NotPrincipal")
+        assert not await is_denied(node, current, f"user/{name}", "NotPrincipal")
+    assert not await is_denied(node, bystander, "user/name0")
+    assert await is_denied(node, user, "user/name0")
+
+
+async def test_a_wildcard_or_a_role_does_not_match_a_former_name() -> None:
+    node = await start()
+    await put(node, "a")
+    user = await login(node, "ann", rule("secret/*", ALL))
+    await rename(node, user, "guest-ann", "staff-ann")
+    assert await is_denied(node, user, "user/guest-ann")
+    for principal in ("user/guest-*", "user/entity_*", "role/guest-ann"):
+        assert not await is_denied(node, user, principal)
+
+
+async def test_an_entity_can_be_renamed_past_the_limit_of_former_names() -> None:
+    node = await start()
+    await put(node, "a")
+    user = await login(node, "ann", rule("secret/*", ALL))
+    await rename(node, user, *(f"name{number}" for number in range(FORMER_NAMES_MAX - 1)), "ann", "bea", "cat")
+    assert not await is_denied(node, user, "user/name0")
+    for name in ("name1", "ann", "bea"):
+        assert await is_denied(node, user, f"user/{name}")
+
+
+async def test_a_rename_below_level_6_stores_no_name_that_older_nodes_would_ignore() -> None:
+    node = await start()
+    await set_level(node, FeatureLevel.V0_6)
+    await put(node, "a")
+    user = await login(node, "bob", rule("secret/*", ALL))
+    await rename(node, user, "robert")
+    assert not await is_denied(node, user, "user/bob")
 
 
 async def test_wildcard_in_not_principal_grants_no_exemption() -> None:
