@@ -174,6 +174,9 @@ class Auditing:
         """
         others, reason = self._other_members(), "no other member can audit"
         for node_id in compress(others, await asyncio.gather(*map(self._member_can_audit, others))):
+            if not await self._is_still_failing():
+                self._step_down_due_s = float("-inf")  # the next outage must not wait for the interval
+                return
             try:
                 successor = await self._consensus.transfer_leadership(node_id, timeout_s=TRANSFER_TIMEOUT_S)
             except HoldfastError as error:
@@ -183,6 +186,16 @@ class Auditing:
                 return
         log.error("leader_cannot_audit", not_handed_on=reason)
 
+    async def _is_still_failing(self) -> bool:
+        """Return whether the current devices fail. Those of the outage may have been replaced, or work again.
+
+        The barrier makes this node see any device table that the other members have tested.
+        """
+        with suppress(HoldfastError):  # without the table, judge by the devices that are open
+            await self._consensus.read_barrier(timeout_s=TEST_S)
+            await self.devices.current(Transaction(self._consensus, self._barrier()))
+        return self.devices.is_failing
+
     async def _member_can_audit(self, node_id: str) -> bool:
         try:
             return bool(await call_member(self._calls, node_id, CAN_AUDIT_CALL, b"", timeout_s=TEST_S))
@@ -190,6 +203,7 @@ class Auditing:
             return isinstance(error, Unimplemented)  # an earlier release cannot tell, and is given the chance
 
     async def _serve_can_audit(self, _caller: str, _payload: bytes) -> bytes:
+        await self._consensus.read_barrier(timeout_s=TEST_S)  # an outdated table may lack the device that has failed
         return b"yes" if await self.can_audit() else b""
 
     def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:

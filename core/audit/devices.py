@@ -11,7 +11,7 @@ A new device is first tested on all nodes at once, which also detects a shared f
 a warning. A node that later cannot open a device rejects requests, unless another device works, and retries every
 second. A leader whose devices have all failed transfers leadership, at most every 10 s, to a member whose devices
 accept a test entry. If there is none it stays, because each leader change discards the key shares submitted for a
-recovery.
+recovery. It also stays if its devices have been replaced, or have stored an entry, by the time the members respond.
 """
 
 from __future__ import annotations
