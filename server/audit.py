@@ -174,7 +174,8 @@ class Auditing:
         """
         others, reason = self._other_members(), "no other member can audit"
         for node_id in compress(others, await asyncio.gather(*map(self._member_can_audit, others))):
-            if not await self._is_still_failing():
+            if not await self._current_devices_failed():
+                log.info("audit_step_down_cancelled", reason="the audit devices have changed")
                 self._step_down_due_s = float("-inf")  # the next outage must not wait for the interval
                 return
             try:
@@ -186,15 +187,15 @@ class Auditing:
                 return
         log.error("leader_cannot_audit", not_handed_on=reason)
 
-    async def _is_still_failing(self) -> bool:
-        """Return whether the current devices fail. Those of the outage may have been replaced, or work again.
+    async def _current_devices_failed(self) -> bool:
+        """Return whether the current devices have had an outage. Those that started a step-down may have been replaced.
 
         The barrier makes this node see any device table that the other members have tested.
         """
         with suppress(HoldfastError):  # without the table, judge by the devices that are open
             await self._consensus.read_barrier(timeout_s=TEST_S)
             await self.devices.current(Transaction(self._consensus, self._barrier()))
-        return self.devices.is_failing
+        return self.devices.had_outage
 
     async def _member_can_audit(self, node_id: str) -> bool:
         try:

@@ -176,6 +176,8 @@ class AuditBroker:
             inherited.get(id(device)) or _Lane(device, deadline_s, on_failure) for device in devices
         )
         self._on_outage = on_outage
+        self.had_outage = False
+        """Whether `taken` has ever found that no device stored an entry."""
         self.shows_accessors = any(lane.line_options.shows_accessors for lane in self._lanes)
         """Whether any device records accessors in plaintext."""
 
@@ -205,6 +207,7 @@ class AuditBroker:
         """Wait for a delivery started by `begin`. Raises AuditFailed if no device stored the entries."""
         if await begun:
             return
+        self.had_outage = True
         if self._on_outage is not None:
             self._on_outage()
         raise AuditFailed(

@@ -11,7 +11,8 @@ A new device is first tested on all nodes at once, which also detects a shared f
 a warning. A node that later cannot open a device rejects requests, unless another device works, and retries every
 second. A leader whose devices have all failed transfers leadership, at most every 10 s, to a member whose devices
 accept a test entry. If there is none it stays, because each leader change discards the key shares submitted for a
-recovery. It also stays if its devices have been replaced, or have stored an entry, by the time the members respond.
+recovery. It also stays if its devices have been replaced by the time the members respond. A later entry that is stored
+does not cancel the transfer, because a device may accept small test entries and still reject requests.
 """
 
 from __future__ import annotations
@@ -421,6 +422,11 @@ class AuditDevices:
     def is_failing(self) -> bool:
         """Whether devices are enabled, and the latest delivery to each has failed."""
         return self._broker.is_failing
+
+    @property
+    def had_outage(self) -> bool:
+        """Whether an entry has reached no device since the set of devices last changed."""
+        return self._broker.had_outage
 
     async def confirm_outage(self) -> bool:
         """Return whether no device accepts entries. Only while that seems so, a test entry is written.

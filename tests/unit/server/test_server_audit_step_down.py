@@ -1,4 +1,4 @@
-"""A leader transfers its leadership because of its audit devices only while they fail."""
+"""A leader transfers its leadership because of its audit devices only if its current ones have failed."""
 
 import asyncio
 import json
@@ -15,13 +15,15 @@ def leads(site: Site) -> bool:
     return site.cluster.running_node()._raft.leads()
 
 
-def reject_entries(receiver: Receiver, site: Site) -> None:
-    """Make the receiver reject one node's entries, until `del receiver.write`. It takes 1 s for those of others."""
+def reject_requests(receiver: Receiver, site: Site) -> None:
+    """Make the receiver reject the requests of one node, but not its test entries. Those of other nodes take 1.5 s."""
 
-    async def write(entry: bytes) -> None:
-        if json.loads(entry)["node_id"] == site.cluster.name:
+    async def write(line: bytes) -> None:
+        entry = json.loads(line)
+        if entry["node_id"] != site.cluster.name:
+            await asyncio.sleep(1.5)
+        elif entry["type"] != "event":
             raise ConnectionResetError
-        await asyncio.sleep(1)
 
     receiver.write = write
 
@@ -36,9 +38,9 @@ async def fail_a_write(leader: Site) -> None:
         await leader.put("rejected")
 
 
-def test_a_leader_whose_device_fails_transfers_the_leadership() -> None:
+def test_a_leader_whose_device_accepts_only_test_entries_transfers_the_leadership() -> None:
     async def test(leader: Site, *others: Site) -> None:
-        reject_entries(await leader.enable_audit("first"), leader)
+        reject_requests(await leader.enable_audit("first"), leader)
         await fail_a_write(leader)
         await asyncio.sleep(3)
         assert any(map(leads, others))
@@ -74,18 +76,16 @@ def test_the_leader_stays_after_its_failed_device_is_replaced(pause_s: float) ->
     run_sites(test, 3, create=create_members)
 
 
-def test_a_leader_whose_device_has_recovered_stays_until_it_fails_again() -> None:
+def test_a_cancelled_step_down_does_not_delay_the_next() -> None:
     async def test(leader: Site, *others: Site) -> None:
         receiver = await leader.enable_audit("first")
-        reject_entries(receiver, leader)
-        await fail_a_write(leader)
-        await asyncio.sleep(0.5)  # the other members are testing their devices
-        del receiver.write
-        await leader.put("recorded")
-        await asyncio.sleep(2)
+        token = await leader.operation_token()
+        reject_requests(receiver, leader)
+        await leader.recover("sys/recovery/audit/first", type="second", dr_operation_token=token)
+        await asyncio.sleep(3)
         assert leads(leader)
 
-        reject_entries(receiver, leader)
+        reject_requests(leader.receivers["second"], leader)
         await fail_a_write(leader)
         await asyncio.sleep(3)
         assert any(map(leads, others))
