@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence, Set
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import cached_property
 from pathlib import Path
@@ -67,7 +67,8 @@ log = structlog.stdlib.get_logger(__name__)
 class _Enabled:
     """An enabled device. It opens at the first entry, and retries after a delay if that fails.
 
-    after: pending closes to wait for, since one of them may hold the same file.
+    closing: the pending closes and their destinations. It waits for those with its own, which may hold the same file,
+        but not for others: a device on a stalled disk never closes.
     main: the main process's audit devices; None unless this is a worker process.
     """
 
@@ -79,7 +80,7 @@ class _Enabled:
         mac: Callable[[bytes], str],
         node_id: str,
         runtime: Runtime,
-        after: Set[asyncio.Task[None]] = frozenset(),
+        closing: Mapping[asyncio.Task[None], object],
         main: MainAudit | None = None,
     ) -> None:
         self._main = main
@@ -92,7 +93,7 @@ class _Enabled:
         self._mac = mac
         self._node_id = node_id
         self._runtime = runtime
-        self._after = set(after)
+        self._after = {task for task, destination in closing.items() if destination == device.destination}
         self._opening = asyncio.Lock()
         self._sink: AuditSink | None = None
         self._retry_at = 0.0
@@ -255,7 +256,7 @@ class AuditDevices:
         self._key: bytes | None = None
         self._enabled: dict[str, _Enabled] = {}
         self._broker = AuditBroker(())
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing: dict[asyncio.Task[None], object] = {}
 
     async def current(self, txn: Transaction) -> AuditBroker:
         """Return the broker for the devices enabled in `txn`. Raises BadRecord if the table or the audit key is
@@ -375,6 +376,8 @@ class AuditDevices:
         try:
             try:
                 async with asyncio.timeout(TEST_S):
+                    if self._closing:  # one of them may hold the same file through a symbolic link
+                        await asyncio.wait(set(self._closing), timeout=DEVICE_DEADLINE_S)
                     await candidate.record(self._event("audit_device_test", {"device": path}).encode())
             except Exception as error:  # noqa: BLE001  (a plug-in: whatever it raises, the device is of no use)
                 problem = describe_error(error)
@@ -454,24 +457,25 @@ class AuditDevices:
 
     async def close(self) -> None:
         """Close the devices once the deliveries in flight have finished."""
-        await self._end(self._broker, list(self._enabled.values()), None)
+        self._close_later(self._broker, list(self._enabled.values()))
         while self._closing:
             await asyncio.wait(set(self._closing))
 
     def _close_later(self, broker: AuditBroker, devices: list[_Enabled], last: AuditEntry | None = None) -> None:
-        if devices:
-            task = asyncio.ensure_future(self._end(broker, devices, last))
-            self._closing.add(task)
-            task.add_done_callback(self._closing.discard)
+        """Close each device in its own task, so that one that hangs does not keep the others open."""
+        if not devices:
+            return
+        last_entries = asyncio.ensure_future(self._record_last_entries(broker, devices, last))
+        for enabled in devices:
+            task = asyncio.ensure_future(_close_after(last_entries, broker, enabled))
+            self._closing[task] = enabled.device.destination
+            task.add_done_callback(self._closing.pop)
 
-    async def _end(self, broker: AuditBroker, devices: list[_Enabled], last: AuditEntry | None) -> None:
+    async def _record_last_entries(self, broker: AuditBroker, devices: list[_Enabled], last: AuditEntry | None) -> None:
         for device in devices:
             await device.wait_for_worker_chains()
         if last is not None:
             await self._deliver(broker, last)
-        await broker.close()
-        for device in devices:
-            await device.close()
 
     async def _deliver(self, broker: AuditBroker, entry: AuditEntry) -> None:
         try:
@@ -485,6 +489,12 @@ class AuditDevices:
 
 def _event(name: str, data: Mapping[str, Any], node_id: str, runtime: Runtime) -> AuditEntry:
     return AuditEntry(type="event", time=rfc3339(runtime.now()), operation=name, node_id=node_id, data=dict(data))
+
+
+async def _close_after(last_entries: Awaitable[None], broker: AuditBroker, device: _Enabled) -> None:
+    await last_entries
+    await broker.drain(device.name)
+    await device.close()
 
 
 async def _or_audit_failed(recording: Awaitable[None]) -> None:

@@ -76,6 +76,11 @@ class Device(msgspec.Struct, frozen=True, kw_only=True):
         """The type-specific options."""
         return {name: value for name, value in self.options.items() if name not in FIXED_OPTIONS}
 
+    @property
+    def destination(self) -> object:
+        """A value that is equal for two devices that name the same file, or else have the same type and settings."""
+        return self.type, self.options.get("file_path") or self.settings
+
 
 def select_recording(devices: Mapping[str, Device]) -> dict[str, Device]:
     """Leave out the devices that discard. They would acknowledge entries that no other device has stored."""

@@ -76,6 +76,19 @@ def test_the_leader_stays_after_its_failed_device_is_replaced(pause_s: float) ->
     run_sites(test, 3, create=create_members)
 
 
+def test_the_replacement_of_a_device_that_hangs_records_at_once() -> None:
+    async def test(leader: Site, *_others: Site) -> None:
+        receiver = await leader.enable_audit("first")
+        token = await leader.operation_token()
+        receiver.lost = True
+        await leader.recover("sys/recovery/audit/first", type="second", dr_operation_token=token)
+        await asyncio.sleep(STEP_DOWN_EVERY_S)
+        assert "audit_device_replaced" in [entry.get("event") for entry in leader.receivers["second"].entries]
+        assert leads(leader)
+
+    run_sites(test, 3, create=create_members)
+
+
 def test_a_cancelled_step_down_does_not_delay_the_next() -> None:
     async def test(leader: Site, *others: Site) -> None:
         receiver = await leader.enable_audit("first")
