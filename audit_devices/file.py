@@ -37,7 +37,7 @@ from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, first_entry
 from holdfast.audit_devices.common.rotation_numbers import RotationNumbers
 from holdfast.common.clock import elapsed_s
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain, SingleWriter, is_discard
+from holdfast.core.plugin.audit_device import AuditSink, Chain, FileLocked, SingleWriter, is_discard
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.helpers.sizes import size
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
@@ -234,6 +234,7 @@ class _FileSink:
         self._retry_rotation_s = 0.0
         self._numbers = RotationNumbers(settings.path)
         self._closed = False
+        self._released: _Waiting | None = None
 
     def open(self) -> None:
         """Open the file and resume its hash chain. Raises OSError or FailedPrecondition."""
@@ -269,10 +270,20 @@ class _FileSink:
     async def close(self) -> None:
         if not self._closed:
             self._closed = True
+            self._released = _Waiting(())  # joining the thread would occupy another while the disk is stalled
             self._entries.put(None)
-            await asyncio.get_running_loop().run_in_executor(None, self._thread.join)
+            await self._released.kept()
 
     def _run(self) -> None:
+        try:
+            self._write_queued()
+            if self._descriptor >= 0:
+                os.close(self._descriptor)
+        finally:
+            if self._released is not None:
+                self._released.end(None)
+
+    def _write_queued(self) -> None:
         """Write queued entries in order, until None is dequeued."""
         ended = False
         while not ended:
@@ -292,8 +303,6 @@ class _FileSink:
                 error = failure
             for one, _ in waiting:
                 one.end(error)
-        if self._descriptor >= 0:
-            os.close(self._descriptor)
 
     def _write(self, entries: list[bytes]) -> None:
         self._follow_the_path()
@@ -553,7 +562,7 @@ def _open_locked(settings: _Settings, destinations: Destinations) -> int:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            raise FailedPrecondition(
+            raise FileLocked(
                 "another process is writing this file: give each node its own file, with {node_id} in file_path"
             ) from None
         _check_content(descriptor)

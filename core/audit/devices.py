@@ -39,6 +39,7 @@ from holdfast.core.plugin.audit_device import (
     AuditDeviceType,
     AuditSink,
     Chain,
+    FileLocked,
     LocksFile,
     SingleWriter,
     WritesFiles,
@@ -67,8 +68,8 @@ log = structlog.stdlib.get_logger(__name__)
 class _Enabled:
     """An enabled device. It opens at the first entry, and retries after a delay if that fails.
 
-    closing: the pending closes and their destinations. It waits for those with its own, which may hold the same file,
-        but not for others: a device on a stalled disk never closes.
+    closing: the pending closes and their destinations. It waits for those with its own destination, and for the others
+        only while its file is locked: a device on a stalled disk never closes.
     main: the main process's audit devices; None unless this is a worker process.
     """
 
@@ -93,6 +94,7 @@ class _Enabled:
         self._mac = mac
         self._node_id = node_id
         self._runtime = runtime
+        self._closing = set(closing)
         self._after = {task for task, destination in closing.items() if destination == device.destination}
         self._opening = asyncio.Lock()
         self._sink: AuditSink | None = None
@@ -141,11 +143,11 @@ class _Enabled:
         main = self._main
         opening = f"{self._node_id}/{self.device.uuid[:8]}/{self._runtime.now().isoformat()}"
         if main is None:
-            return await kind.open(self.device.settings, Chain(self._mac, opening), node_id=self._node_id)
+            return await self._open_when_released(kind, Chain(self._mac, opening))
         chain = Chain(self._mac, f"{opening}/worker-{main.worker}", worker=main.worker)
         chain.name_lines()
         try:
-            sink = await kind.open(self.device.settings, chain, node_id=self._node_id)
+            sink = await self._open_when_released(kind, chain)
         except SingleWriter as signal:
             if isinstance(cause := signal.__cause__, Exception):
                 log.warning("worker_audit_file_not_open", device=self._path, error=describe_error(cause))
@@ -159,6 +161,17 @@ class _Enabled:
             raise
         self._worker_chain = chain
         return sink
+
+    async def _open_when_released(self, kind: AuditDeviceType, chain: Chain) -> AuditSink:
+        """Open the destination. A closing device may still hold it under another name, such as a symbolic link."""
+        while True:
+            pending = {task for task in self._closing if not task.done()}
+            try:
+                return await kind.open(self.device.settings, chain, node_id=self._node_id)
+            except (FileLocked, SingleWriter) as error:
+                if not pending or not isinstance(error.__cause__ or error, FileLocked):
+                    raise
+            await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
 
     async def record_worker_chain(self, chain: str, lines: asyncio.Future[int | None]) -> None:
         """Record the start of a worker's chain now, and its end once `lines` is known."""
@@ -376,8 +389,6 @@ class AuditDevices:
         try:
             try:
                 async with asyncio.timeout(TEST_S):
-                    if self._closing:  # one of them may hold the same file through a symbolic link
-                        await asyncio.wait(set(self._closing), timeout=DEVICE_DEADLINE_S)
                     await candidate.record(self._event("audit_device_test", {"device": path}).encode())
             except Exception as error:  # noqa: BLE001  (a plug-in: whatever it raises, the device is of no use)
                 problem = describe_error(error)

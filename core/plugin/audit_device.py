@@ -21,6 +21,7 @@ from typing import Protocol, runtime_checkable
 
 from holdfast.core.plugin.fields import Field
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
+from holdfast.proto.errors import FailedPrecondition
 
 FIRST = "0" * 64
 """The `prev` value of a chain's first line."""
@@ -171,6 +172,10 @@ class AuditDeviceType(Protocol):
 def is_discard(file_path: str) -> bool:
     """Return whether the path of a `file` device is Vault's keyword for recording nothing."""
     return file_path.lower() == "discard"
+
+
+class FileLocked(FailedPrecondition):
+    """Raised when a device opens a file that another device, or another process, is writing."""
 
 
 class SingleWriter(Exception):

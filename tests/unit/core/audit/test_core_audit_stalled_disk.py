@@ -3,15 +3,20 @@
 import asyncio
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import msgspec
 import pytest
 from support.core_node import CoreNode
 
 from holdfast.audit_devices import file
 from holdfast.cluster.runtime import Runtime
+from holdfast.core.audit import table
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
+from holdfast.core.plugin.audit_device import AuditSink, Chain
+from holdfast.storage.transaction import Transaction
 
 
 class Disk:
@@ -76,3 +81,35 @@ async def test_a_healthy_device_reopens_after_an_unseal_beside_a_stalled_one(dis
     disk.working.set()
     await devices.close()
     assert "secret/data/later" in (disk.directory / "audit.log").read_text(), "it reopens once its file is released"
+
+
+async def test_a_device_waits_for_the_close_of_its_file_under_another_name(disk: Disk, tmp_path: Path) -> None:
+    node, devices = await node_with_a_stalled_device(disk, tmp_path / "healthy.log")
+    (tmp_path / "link").symlink_to(disk.directory)
+    txn = Transaction(node.consensus, node.barrier)
+    stalled = table.decode(await txn.get(table.TABLE_PATH))["a-stalled/"]
+    options = stalled.options | {"file_path": str(tmp_path / "link" / "audit.log")}
+    txn.put(table.TABLE_PATH, table.encode({"linked/": msgspec.structs.replace(stalled, options=options)}))
+    await node.consensus.propose(txn.batch(), timeout_s=30)  # in one step, as a restore does
+
+    asyncio.get_running_loop().call_later(0.3, disk.working.set)
+    await node.ask("update", "secret/data/later", {"data": {"a": 1}})
+    await devices.close()
+    assert "secret/data/later" in (disk.directory / "audit.log").read_text()
+
+
+async def test_a_stalled_close_occupies_no_thread_that_another_device_needs(disk: Disk, tmp_path: Path) -> None:
+    async def open_file(path: Path) -> AuditSink:
+        return await file.FileDevice().open({"file_path": str(path)}, Chain(lambda _: ""), node_id="n1")
+
+    asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(1))
+    stalled = await open_file(disk.directory / "audit.log")
+    disk.working.clear()
+    pending = asyncio.gather(stalled.write(b'{"type":"event"}'), stalled.close())
+    await asyncio.sleep(0)
+    async with asyncio.timeout(30):
+        healthy = await open_file(tmp_path / "healthy.log")
+        await healthy.close()
+    assert not pending.done()
+    disk.working.set()
+    await pending
