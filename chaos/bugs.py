@@ -397,8 +397,8 @@ if self._served > 200:
         ("nothing-destroyed",),
         "deleted objects under purge protection, and a leader whose clock is far ahead",
         (
-            Patch("server/clock_agreement.py", "if own_s not in confirmed:", "if False:"),
-            Patch("server/purge_hold.py", "self._hold = Hold(cause, HOLD_S)", "self._hold = None"),
+            Patch("server/clock/agreement.py", "if own_s not in confirmed:", "if False:"),
+            Patch("server/clock/purge_hold.py", "self._hold = Hold(cause, HOLD_S)", "self._hold = None"),
         ),
     ),
     "ignore-slow-disk": KnownBug(

@@ -71,7 +71,8 @@ from holdfast.server.azure_vault.engine import AzureVaultEngine
 from holdfast.server.certificate_reload import Certificates
 from holdfast.server.client_app import build_client_app, build_interceptor
 from holdfast.server.client_ports import ClientPorts
-from holdfast.server.clock_sync import ClockSync
+from holdfast.server.clock.purge_hold import PurgeHold
+from holdfast.server.clock.sync import ClockSync
 from holdfast.server.config import (
     ConfigError,
     NodeConfig,
@@ -105,7 +106,6 @@ from holdfast.server.plugin_gate import PluginGate
 from holdfast.server.process import identity
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.process.setup import DataFolder
-from holdfast.server.purge_hold import PurgeHold
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters
 from holdfast.server.replication.node_replication import NodeReplication

@@ -15,7 +15,7 @@ from holdfast.core.assembly import Guards
 from holdfast.core.imports.state import Phase
 from holdfast.core.pipeline.probe import Probe
 from holdfast.gateways.common.health import HealthReport, HealthState, state_of
-from holdfast.server.clock_sync import ClockSync
+from holdfast.server.clock.sync import ClockSync
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.replication.node_replication import NodeReplication

@@ -10,9 +10,9 @@ from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.node_actions import ActionContext, Guard
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server.clock_agreement import Agreement
-from holdfast.server.clock_sync import NO_AGREEMENT, ClockSync
-from holdfast.server.purge_hold import PurgeHold
+from holdfast.server.clock.agreement import Agreement
+from holdfast.server.clock.purge_hold import PurgeHold
+from holdfast.server.clock.sync import NO_AGREEMENT, ClockSync
 from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.sys import sys_mount
 

@@ -16,7 +16,7 @@ from holdfast.cluster.raft.consensus import (
 )
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import HoldfastError
-from holdfast.server.clock_sync import ClockSync
+from holdfast.server.clock.sync import ClockSync
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.batch import Batch, Record
 

@@ -6,13 +6,13 @@ from mutants.mutant import Mutant
 _TEST = "tests/simulation/test_clock_simulation.py::test_"
 
 TRUST_OWN_CLOCK = Edit(
-    "server/clock_agreement.py",
+    "server/clock/agreement.py",
     "ClockAgreement.decide",
     "find_confirmed([one for one in offsets_s if one is not None], len(voters))",
     "[own_s]",
 )
 NEVER_HOLD = Edit(
-    "server/clock_sync.py",
+    "server/clock/sync.py",
     "ClockSync.may_purge",
     "self.agreement is Agreement.MAJORITY and self._hold.check() is None",
     "True",
@@ -40,7 +40,7 @@ MUTANTS = (
     Mutant(
         "wall_clock_is_used_before_reports",
         "a node that starts with a fast clock and is elected acts on that clock",
-        Edit("server/clock_sync.py", "ClockSync.has_time", "bool(self._checked_leader)", "True"),
+        Edit("server/clock/sync.py", "ClockSync.has_time", "bool(self._checked_leader)", "True"),
         (_TEST + "restarted_leader_waits_for_the_other_clocks",),
     ),
     Mutant(
@@ -57,7 +57,7 @@ MUTANTS = (
     Mutant(
         "wall_clock_hold_lost_in_an_election",
         "a leader that was down during a step of the time purges at once",
-        Edit("server/clock_sync.py", "ClockSync._serve", "query.hold is not None and not self.has_time()", "False"),
+        Edit("server/clock/sync.py", "ClockSync._serve", "query.hold is not None and not self.has_time()", "False"),
         (
             (
                 "tests/unit/server/test_server_clock.py"

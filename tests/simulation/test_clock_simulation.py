@@ -15,7 +15,7 @@ from support.replication_sim.environment import replacements
 from support.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.proto.errors import FailedPrecondition, NotFound
-from holdfast.server.clock_agreement import BRIDGE_S, REPORT_VALID_S
+from holdfast.server.clock.agreement import BRIDGE_S, REPORT_VALID_S
 
 
 def run(test: Callable[[World], Awaitable[None]], nodes: int = 3) -> None:

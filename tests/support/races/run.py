@@ -23,9 +23,9 @@ from support.replication_sim.runner import Result, simulate
 
 from holdfast.cluster.clock import ClusterClock
 from holdfast.server import audit_settings
+from holdfast.server.clock.purge_hold import PurgeHold
 from holdfast.server.config import AuditSettings
 from holdfast.server.node import Node
-from holdfast.server.purge_hold import PurgeHold
 from holdfast.storage.keys import KeyClass
 
 AREAS = PLUGIN_AREAS | SYSTEM_AREAS

@@ -16,9 +16,9 @@ from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable, Unimplemented
-from holdfast.server.clock_agreement import REPORT_VALID_S, Agreement, ClockAgreement
-from holdfast.server.clock_sync import ClockSync
-from holdfast.server.purge_hold import Hold, PurgeHold
+from holdfast.server.clock.agreement import REPORT_VALID_S, Agreement, ClockAgreement
+from holdfast.server.clock.purge_hold import Hold, PurgeHold
+from holdfast.server.clock.sync import ClockSync
 
 SKEWS = st.integers(-100_000, 100_000)
 DELAYS = st.integers(0, 64).map(lambda steps: steps / 64)  # exact as floats

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.server.purge_hold import FILE, PurgeHold
+from holdfast.server.clock.purge_hold import FILE, PurgeHold
 
 HOUR_S = 3600
 

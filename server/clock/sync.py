@@ -17,8 +17,8 @@ from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.core.plugin.times import go_duration
 from holdfast.proto.errors import HoldfastError, NotLeader, Unavailable, Unimplemented
-from holdfast.server.clock_agreement import AGREEMENT_S, Agreement, ClockAgreement
-from holdfast.server.purge_hold import Hold, PurgeHold
+from holdfast.server.clock.agreement import AGREEMENT_S, Agreement, ClockAgreement
+from holdfast.server.clock.purge_hold import Hold, PurgeHold
 from holdfast.storage.decoding import decode_message
 
 CALL = "member.clock"
@@ -38,7 +38,7 @@ NO_AGREEMENT = (
 
 SKEW_S_WARN = 1.0
 
-_log = structlog.stdlib.get_logger(__name__)
+_log = structlog.stdlib.get_logger("holdfast.server.clock_sync")
 
 
 class _Query(msgspec.Struct, frozen=True):
