@@ -118,7 +118,7 @@ BUGS: dict[str, KnownBug] = {
         "a node that has lost its quorum for longer than the grace keeps its keys",
         ("seals-in-time",),
         "an isolated minority, for longer than seal.quorum_loss_grace",
-        (Patch("server/sealing.py", "enabled=settings.seal_on_quorum_loss,", "enabled=False,"),),
+        (Patch("server/seal/sealing.py", "enabled=settings.seal_on_quorum_loss,", "enabled=False,"),),
     ),
     "stale-sealed-read": KnownBug(
         "a sealed node serves reads",

@@ -24,8 +24,8 @@ from holdfast.server.join.command import join
 from holdfast.server.process.exits import EXIT_ERROR, EXIT_FATAL
 from holdfast.server.recovery.command import recover
 from holdfast.server.rollback.command import rollback, rollback_forecast
+from holdfast.server.seal.vault_seal import unwrap_vault_key
 from holdfast.server.upgrade.command import upgrade_review
-from holdfast.server.vault_seal import unwrap_vault_key
 
 if TYPE_CHECKING:
     from holdfast.server.config import LogConfig, NodeConfig

@@ -113,7 +113,7 @@ from holdfast.server.request_limits import lease_quotas, network_guard, rate_lim
 from holdfast.server.requirements.host import Host
 from holdfast.server.requirements.members import MemberRequirements
 from holdfast.server.requirements.stored import StoredRequirements
-from holdfast.server.sealing import Sealing
+from holdfast.server.seal.sealing import Sealing
 from holdfast.server.service.members import MemberHealth
 from holdfast.server.service.monitor import ServiceMonitor
 from holdfast.server.service.node_health import NodeHealth

@@ -23,7 +23,7 @@ from holdfast.server.initialization.settings import NEEDS_SEAL, InitializeSettin
 from holdfast.server.initialization.survey import Survey
 from holdfast.server.initialization.voters import confirm_voters, expect_voters
 from holdfast.server.join.automatic import AutomaticJoin
-from holdfast.server.provider_enrolment import ProviderEnrolment
+from holdfast.server.seal.provider_enrolment import ProviderEnrolment
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.batch import Put
 from holdfast.storage.transaction import Transaction

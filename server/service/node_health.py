@@ -20,7 +20,7 @@ from holdfast.server.import_status import ImportStatus
 from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.replication.status import primary_health
-from holdfast.server.sealing import Sealing
+from holdfast.server.seal.sealing import Sealing
 from holdfast.server.service.checks import FailedCheck
 from holdfast.server.service.keep_alive import KeepAlive
 from holdfast.server.service.links import LinkMonitor

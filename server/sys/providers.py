@@ -23,7 +23,7 @@ from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.members.forwarding import call_member
-from holdfast.server.provider_enrolment import ProviderEnrolment
+from holdfast.server.seal.provider_enrolment import ProviderEnrolment
 from holdfast.server.sys import sys_mount
 from holdfast.storage.decoding import MALFORMED
 

@@ -13,7 +13,7 @@ MUTANTS = (
         "old_wrap_is_dropped_unverified",
         "a member that cannot use the new seal key stays sealed",
         Edit(
-            "server/provider_enrolment.py",
+            "server/seal/provider_enrolment.py",
             "ProviderEnrolment._follow_members",
             "report.verified.get(name) == record.wrap",
             "record.wrap",
@@ -23,7 +23,7 @@ MUTANTS = (
     Mutant(
         "unchanged_file_undoes_a_command",
         "a seal provider that an operator removed returns",
-        Edit("server/provider_enrolment.py", "ProviderEnrolment._follow_files", "baseline != UNKNOWN", "baseline"),
+        Edit("server/seal/provider_enrolment.py", "ProviderEnrolment._follow_files", "baseline != UNKNOWN", "baseline"),
         (_ENROLMENT + "only_a_changed_file_overrides_a_command",),
     ),
     Mutant(

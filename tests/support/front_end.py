@@ -51,7 +51,7 @@ from holdfast.proto.v1 import kv_pb2, sys_pb2
 from holdfast.server.config import SealSettings
 from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded
 from holdfast.server.members.member_status import MemberStatus, MemberStatuses
-from holdfast.server.sealing import Sealing
+from holdfast.server.seal.sealing import Sealing
 from holdfast.server.service.members import MemberHealth
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.server.sys.keys import KeyPaths

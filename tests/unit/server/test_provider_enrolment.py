@@ -15,7 +15,7 @@ from holdfast.cluster.seal.providers.records import PROVIDERS_KEY
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import SealSettings
-from holdfast.server.provider_enrolment import REST_S, VERSION_INTERVAL_S_MIN
+from holdfast.server.seal.provider_enrolment import REST_S, VERSION_INTERVAL_S_MIN
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level
 

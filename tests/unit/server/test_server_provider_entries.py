@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 
 from holdfast.cluster.seal.providers.credentials import AgeCredentials, AwsKmsCredentials
 from holdfast.server.config_file import load
-from holdfast.server.provider_entries import ProviderEntries
+from holdfast.server.seal.provider_entries import ProviderEntries
 
 TLS = {"cert_file": "a.crt", "key_file": "a.key", "ca_file": "ca.crt"}
 

@@ -14,7 +14,7 @@ from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.gateways.grpc.seal_provider_service import SealProviderService
 from holdfast.proto.v1 import seal_provider_pb2 as pb
 from holdfast.proto.v1 import sys_pb2
-from holdfast.server.seal_metrics import SealProviderCollector
+from holdfast.server.seal.metrics import SealProviderCollector
 
 RECIPIENT = "age1" + "q" * 58
 

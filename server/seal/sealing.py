@@ -22,9 +22,9 @@ from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.config import SealSettings
-from holdfast.server.provider_enrolment import ProviderEnrolment
-from holdfast.server.provider_entries import ProviderEntries
-from holdfast.server.seal_metrics import KeyCollector, SealProviderCollector
+from holdfast.server.seal.metrics import KeyCollector, SealProviderCollector
+from holdfast.server.seal.provider_enrolment import ProviderEnrolment
+from holdfast.server.seal.provider_entries import ProviderEntries
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 

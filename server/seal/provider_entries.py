@@ -15,7 +15,7 @@ from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.server.config import ConfigError
 from holdfast.server.config_file import load
 
-_log = structlog.stdlib.get_logger(__name__)
+_log = structlog.stdlib.get_logger("holdfast.server.provider_entries")
 
 
 class ProviderEntries:

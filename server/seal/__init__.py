@@ -1,0 +1,1 @@
+"""A node's seal: its assembly, its providers and their metrics."""
