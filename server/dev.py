@@ -21,6 +21,7 @@ from typing import Any
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import HoldfastError, InvalidArgument
+from holdfast.server.certificates.pki import create_ca, issue_node, replace_file
 from holdfast.server.config import (
     Address,
     ApiConfig,
@@ -35,7 +36,6 @@ from holdfast.server.config import (
 )
 from holdfast.server.join.fields import is_ip
 from holdfast.server.lifecycle import run
-from holdfast.server.pki import create_ca, issue_node, replace_file
 from holdfast.server.telemetry.logging import configure
 
 LOOPBACK = "127.0.0.1"

@@ -93,7 +93,7 @@ def create_ca_command(directory: Path, name: str) -> None:
     Example:
       holdfastd certs create-ca ./certs
     """
-    from holdfast.server.pki import create_ca
+    from holdfast.server.certificates.pki import create_ca
 
     files = create_ca(directory, name)
     click.echo(f"CA certificate  {files.cert_file}\nCA key          {files.key_file}")
@@ -114,7 +114,7 @@ def issue_command(directory: Path, node_id: str, dns: tuple[str, ...], ip: tuple
     Example:
       holdfastd certs issue ./certs node-1 --dns node-1.example.net --ip 10.0.0.1
     """
-    from holdfast.server.pki import NODE_DAYS, issue_node
+    from holdfast.server.certificates.pki import NODE_DAYS, issue_node
 
     files = issue_node(directory, node_id, dns, ip, days or NODE_DAYS)
     names = ", ".join(dict.fromkeys([node_id, *dns, *ip]))
@@ -138,7 +138,7 @@ def renew_command(directory: Path, node_id: str, days: int | None) -> None:
     Example:
       holdfastd certs renew ./certs node-1
     """
-    from holdfast.server.pki import NODE_DAYS, renew_node
+    from holdfast.server.certificates.pki import NODE_DAYS, renew_node
 
     files = renew_node(directory, node_id, days or NODE_DAYS)
     click.echo(f"certificate  {files.cert_file}")

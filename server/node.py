@@ -68,7 +68,8 @@ from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit import Auditing
 from holdfast.server.audit_settings import device_settings, own_paths
 from holdfast.server.azure_vault.engine import AzureVaultEngine
-from holdfast.server.certificate_reload import Certificates
+from holdfast.server.certificates.peer import PeerCertificate
+from holdfast.server.certificates.reload import Certificates
 from holdfast.server.client_app import build_client_app, build_interceptor
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.clock.purge_hold import PurgeHold
@@ -101,7 +102,6 @@ from holdfast.server.members.destinations import ClusterDestinations
 from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded, serve_reads, serve_submissions
 from holdfast.server.members.member_status import MemberStatus, MemberStatuses
 from holdfast.server.memory import overwrite_freed_memory_soon
-from holdfast.server.peer_certificates import PeerCertificate
 from holdfast.server.plugin_gate import PluginGate
 from holdfast.server.process import identity
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S

@@ -42,8 +42,8 @@ from holdfast.engines.ssh import SshEngine
 from holdfast.engines.totp import TotpEngine
 from holdfast.engines.transform import TransformEngine
 from holdfast.engines.transit import TransitEngine
+from holdfast.server.certificates.plugin_clients import VerifyingMethod
 from holdfast.server.config import ConfigError
-from holdfast.server.plugin_certificates import VerifyingMethod
 
 ENGINES: tuple[Callable[[], Engine], ...] = (
     KvEngine,

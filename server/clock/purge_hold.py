@@ -16,7 +16,7 @@ import structlog
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.plugin.times import go_duration
 from holdfast.proto.errors import FailedPrecondition, StorageFailed
-from holdfast.server.pki import replace_file
+from holdfast.server.certificates.pki import replace_file
 from holdfast.storage.decoding import MALFORMED
 
 FILE = "clock.json"

@@ -15,11 +15,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
-from holdfast.server import audit_settings, peer_certificates, plugins
+from holdfast.server import audit_settings, plugins
+from holdfast.server.certificates import peer as peer_certificates
+from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate
 from holdfast.server.configuration import binary_plugins
 from holdfast.server.configuration.private_files import readable_by_all
-from holdfast.server.pki import issued_by
 
 
 def check(config: NodeConfig, *, file: Path, now: datetime) -> None:

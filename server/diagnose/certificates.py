@@ -14,12 +14,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
-from holdfast.server.certificate_reload import EXPIRY_WARNING
+from holdfast.server.certificates.peer import check_secret
+from holdfast.server.certificates.pki import issued_by
+from holdfast.server.certificates.reload import EXPIRY_WARNING
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate, parse_address
 from holdfast.server.configuration.private_files import in_kubernetes_volume
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
-from holdfast.server.peer_certificates import check_secret
-from holdfast.server.pki import issued_by
 
 _RENEW = (
     "renew the certificate on the host with the CA key (holdfastd certs renew), install it, and send the node SIGHUP"

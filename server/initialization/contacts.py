@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.server.pki import replace_file
+from holdfast.server.certificates.pki import replace_file
 
 FILE = "contacted-by"
 """In the data directory, with a node ID on each line. The members may be down when this node starts again."""

@@ -27,7 +27,7 @@ from holdfast.proto.errors import (
     Unavailable,
     Uninitialized,
 )
-from holdfast.server import peer_certificates
+from holdfast.server.certificates import peer as peer_certificates
 from holdfast.server.config import NodeConfig, parse_address
 from holdfast.server.join.fields import address_of, node_id_of
 from holdfast.storage.decoding import MALFORMED

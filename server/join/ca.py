@@ -13,9 +13,9 @@ from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
+from holdfast.server.certificates.pki import Authority
 from holdfast.server.join import join_token
 from holdfast.server.join.records import CA, StoredCa, decode, encode
-from holdfast.server.pki import Authority
 
 
 @dataclass

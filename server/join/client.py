@@ -37,11 +37,11 @@ from holdfast.proto.errors import (
 )
 from holdfast.proto.v1 import join_pb2 as pb
 from holdfast.proto.v1.join_pb2_grpc import JoinServiceStub
+from holdfast.server.certificates.pki import new_key, write_new
 from holdfast.server.config import parse_address
 from holdfast.server.config_file import parse
 from holdfast.server.join import join_token
 from holdfast.server.join.join_token import TLS_REQUIRED, JoinToken
-from holdfast.server.pki import new_key, write_new
 from holdfast.server.settings.copies import apply_settings, format_document
 
 CONNECT_S, CALL_S = 5.0, 30.0

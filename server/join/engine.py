@@ -15,6 +15,7 @@ from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, PermissionDenied
+from holdfast.server.certificates.pki import NODE_DAYS
 from holdfast.server.config import parse_address
 from holdfast.server.join import join_token
 from holdfast.server.join.ca import CaPaths, JoinEnvironment
@@ -29,7 +30,6 @@ from holdfast.server.join.fields import (
     secret_of,
 )
 from holdfast.server.join.records import NODES, PREFIX, TOKENS, StoredNode, StoredToken, decode, encode
-from holdfast.server.pki import NODE_DAYS
 
 TTL_S_DEFAULT, TTL_S_MAX = 3600, 7 * 86_400
 """The default and maximum TTL of a join token, in seconds."""

@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from holdfast.server import printed_token
-from holdfast.server.pki import issued_by
+from holdfast.server.certificates.pki import issued_by
 
 TLS_REQUIRED = (
     "a join token is only sent over TLS; enable TLS on the listener, or add the new node through the cluster port"

@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from cryptography import x509
 
+from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import NodeConfig, client_listeners
-from holdfast.server.pki import issued_by
 from holdfast.server.service.checks import Check, FailedCheck
 
 

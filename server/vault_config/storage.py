@@ -12,8 +12,8 @@ from cryptography.x509.oid import NameOID
 
 from holdfast.common.insecure import is_loopback
 from holdfast.proto.errors import HoldfastError
+from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import ELECTION_TIMEOUT_S_MAX, NODE_ID_PATTERN, NODE_ID_RULE, Address, format_address
-from holdfast.server.pki import issued_by
 from holdfast.server.process import identity
 from holdfast.server.vault_config.listeners import Network, read_url
 from holdfast.server.vault_config.reader import Block

@@ -26,7 +26,7 @@ from support.running import Running, eventually, running_cluster
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
 from holdfast.client.replication import change, finish_copy, finish_promotion, operation_token
-from holdfast.server.pki import issue_node
+from holdfast.server.certificates.pki import issue_node
 
 PROGRAMS = ROOT / "tests/clients/azure"
 

@@ -26,7 +26,7 @@ from holdfast.client.local_node import free_ports
 from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 from holdfast.proto.v1 import autopilot_pb2, kv_pb2, logical_pb2, raft_pb2, replica_pb2, sys_pb2
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 
 TOKEN = "hvs.fake-root-token"
 SHARES = tuple(f"share-{number}-abcdef" for number in range(1, 6))

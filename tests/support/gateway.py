@@ -24,7 +24,7 @@ from holdfast.gateways.grpc.rpc import Rpc
 from holdfast.gateways.listener import Listener
 from holdfast.gateways.vault.gateway import VaultGateway
 from holdfast.proto.errors import Fatal
-from holdfast.server.pki import IssuedFiles, create_ca, issue_node
+from holdfast.server.certificates.pki import IssuedFiles, create_ca, issue_node
 
 
 class Meter:

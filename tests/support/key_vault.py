@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from holdfast.client.local_node import LOOPBACK
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 TOKEN = "token-of-amy"
 PAGE = 3

@@ -18,7 +18,7 @@ from holdfast.client.local_node import free_ports
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.tls import Kind, PeerTls
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 T = TypeVar("T")
 

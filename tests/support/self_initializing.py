@@ -16,7 +16,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.worker import call_provider
 from holdfast.core.request import Operation, Request
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.config_file import parse
 from holdfast.server.node import Node
 from holdfast.storage.transaction import Transaction

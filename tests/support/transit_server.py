@@ -18,7 +18,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 _PATH = re.compile(r"/v1/(?P<mount>[\w/-]+)/(?P<operation>encrypt|decrypt)/(?P<key>[\w-]+)")
 

@@ -30,7 +30,7 @@ from holdfast.client.local_node import free_ports
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.trust import GRPC_ROOTS_VARIABLE, default_roots
 from holdfast.common import http
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 HOST = "vault.invalid"
 FIRST = f"{HOST}:8200"

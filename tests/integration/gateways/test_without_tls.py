@@ -19,8 +19,8 @@ from holdfast.client import Client, ClientConfig, local_node
 from holdfast.client.local_node import daemon_command, free_ports
 from holdfast.client.parent_watch import kill_on_exit
 from holdfast.proto.errors import FailedPrecondition
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.join import join_token
-from holdfast.server.pki import create_ca, issue_node
 
 pytestmark = pytest.mark.slow
 

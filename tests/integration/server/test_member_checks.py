@@ -16,7 +16,7 @@ import yaml
 from support.running import Running, configure, configured, eventually, running_cluster
 
 from holdfast.client.local_node import LocalNode
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.diagnose.report import diagnose
 
 pytestmark = pytest.mark.slow

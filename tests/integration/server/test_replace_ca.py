@@ -19,7 +19,7 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
 from holdfast.client.replication import operation_token
 from holdfast.cluster.peer.tls import Kind
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.replication import secondary_token
 
 PAGE = (ROOT / "docs/operations/replace-ca.md").read_text()

@@ -15,7 +15,7 @@ from support.running import configure, configured, eventually, read_files, start
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
 from holdfast.core.tokens import TOKEN_PREFIX
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.diagnose.report import diagnose
 
 HOLDERS = [pysequoia.Tsk.generate(user_id=f"holder {number}") for number in range(3)]

@@ -22,7 +22,7 @@ from support.running import Running, configure, eventually, running_cluster
 from holdfast.client.local import LocalCluster
 from holdfast.client.local_node import LocalNode
 from holdfast.core.background.worker_pool import WORKER_NICE
-from holdfast.server.pki import renew_node
+from holdfast.server.certificates.pki import renew_node
 
 pytestmark = pytest.mark.slow
 

@@ -17,7 +17,7 @@ from support.google_cloud import GoogleCloud
 from support.servers.vault_server import TOKEN, VaultServer, vault_server
 from support.stub_http_server import stub_http_server
 
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 _METHODS = {"read": "GET", "update": "POST", "delete": "DELETE"}
 _OPT_INS = ("vault_matching", "vault_session_names")

@@ -16,7 +16,7 @@ from support.prerequisites import require
 
 from holdfast.common import http
 from holdfast.common.tls import client_context
-from holdfast.server.pki import issue_node
+from holdfast.server.certificates.pki import issue_node
 
 HOLDFAST = "Holdfast"
 VAULT = "Vault"

@@ -19,7 +19,7 @@ from support.network_matrix.nodes import HOLDFAST, VAULT, CallFailed, retry
 from support.network_matrix.plugin_rows import PLUGIN_ROWS
 from support.network_matrix.web import LOG_PORT, Web
 
-from holdfast.server.pki import create_ca
+from holdfast.server.certificates.pki import create_ca
 
 ROWS = NODE_ROWS | PLUGIN_ROWS
 

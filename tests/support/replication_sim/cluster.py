@@ -36,9 +36,9 @@ from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.proto.errors import Fatal, OutcomeUnknown, ShareRejected, Unavailable
 from holdfast.server import plugins
 from holdfast.server.audit_settings import OwnPaths
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings, TlsFiles
 from holdfast.server.node import Node
-from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.supervisor import Supervisor
 

@@ -22,7 +22,7 @@ from holdfast.client.cli.audit_chain import Chains
 from holdfast.client.local_node import free_ports
 from holdfast.core.plugin.audit_device import Chain, chain_mac
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 MAC = chain_mac(b"k" * 32)
 

@@ -12,7 +12,7 @@ import pytest
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 
 
 @pytest.fixture

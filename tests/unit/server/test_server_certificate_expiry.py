@@ -5,8 +5,8 @@ from pathlib import Path
 from structlog.testing import capture_logs
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.server import pki
-from holdfast.server.certificate_reload import LOOK_S, Certificates
+from holdfast.server.certificates import pki
+from holdfast.server.certificates.reload import LOOK_S, Certificates
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 
 DAY_S = 86_400.0

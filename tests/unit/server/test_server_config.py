@@ -13,10 +13,10 @@ import yaml
 
 from holdfast.cluster.raft.timing import Limits
 from holdfast.cluster.seal.providers.credentials import Pkcs11Credentials
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import Address, ConfigError, cache_bytes, disk_reserve_bytes, parse_address, raft_timing
 from holdfast.server.config_file import load, parse
 from holdfast.server.configuration.preflight import check
-from holdfast.server.pki import create_ca, issue_node
 from holdfast.storage.cache import BUDGET_BYTES
 
 NOW = datetime.datetime.now(datetime.UTC)

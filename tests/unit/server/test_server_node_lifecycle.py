@@ -8,9 +8,9 @@ import pytest
 from holdfast.client.local_node import free_ports
 from holdfast.proto.errors import StorageFailed
 from holdfast.server import lifecycle
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, TlsFiles, cache_bytes
 from holdfast.server.node import Node
-from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.process.exits import EXIT_FATAL
 
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
-from holdfast.server.pki import IssuedFiles, create_ca, issue_node, renew_node
+from holdfast.server.certificates.pki import IssuedFiles, create_ca, issue_node, renew_node
 
 
 @pytest.fixture

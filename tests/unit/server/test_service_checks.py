@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
 from holdfast.gateways.common.health import HealthState
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.config import ApiConfig, ClusterConfig, ListenerConfig, NodeConfig, TlsFiles
 from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.service import backup_target

@@ -30,7 +30,7 @@ from holdfast.client.cli.server import run_node
 from holdfast.client.config import TOKEN_FILE_NAME
 from holdfast.client.operator_results import Peer, PeerList
 from holdfast.proto import errors
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 
 
 @dataclass

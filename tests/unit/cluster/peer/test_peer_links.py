@@ -28,7 +28,7 @@ from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.session import Opening, cut
 from holdfast.cluster.peer.tls import Kind
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
-from holdfast.server.pki import issue_node
+from holdfast.server.certificates.pki import issue_node
 
 WELCOME = Opening.WELCOME.value
 

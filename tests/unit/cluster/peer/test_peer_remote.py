@@ -12,7 +12,7 @@ from support.peers import Certs, Node, eventually, node
 from holdfast.cluster.peer.remote import RemoteCluster
 from holdfast.cluster.peer.tls import PeerTls, certificates, fingerprints
 from holdfast.proto.errors import FailedPrecondition, OutcomeUnknown, Unavailable, Unimplemented
-from holdfast.server.pki import renew_node
+from holdfast.server.certificates.pki import renew_node
 
 
 async def echo(caller: str, payload: bytes) -> bytes:

@@ -15,7 +15,7 @@ from holdfast.cluster.seal.retirement import Retirement
 from holdfast.cluster.seal.root_rotation import RootRotation
 from holdfast.cluster.snapshot.restore import read_head
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server.pki import create_ca
+from holdfast.server.certificates.pki import create_ca
 from holdfast.server.snapshots.loaded import LoadedSnapshots
 from holdfast.storage.batch import Batch
 

@@ -24,7 +24,7 @@ from holdfast.core.outbound.breaker import Breaker
 from holdfast.core.outbound.destinations import Outcome
 from holdfast.core.outbound.resources import CALLS_PER_DESTINATION_MAX, resources
 from holdfast.core.outbound.threads import RequestThreads, Slot, run_on_loop
-from holdfast.server.pki import create_ca, issue_node
+from holdfast.server.certificates.pki import create_ca, issue_node
 
 HEAD = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = HEAD + b"Transfer-Encoding: chunked\r\n\r\n1\r\no\r\n1\r\nk\r\n0\r\n\r\n"

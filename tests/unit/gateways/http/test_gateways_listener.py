@@ -14,7 +14,7 @@ from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.limits import METADATA_BYTES_MAX, RECEIVED_BYTES_MAX
 from holdfast.gateways.grpc.rpc import methods_of, rpc
 from holdfast.proto.v1 import replica_pb2 as pb
-from holdfast.server.pki import create_ca, issue_node, renew_node
+from holdfast.server.certificates.pki import create_ca, issue_node, renew_node
 
 SERVICE = pb.DESCRIPTOR.services_by_name["ReplicaService"]
 PATH = "/holdfast.v1.ReplicaService/ReplicaState"

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.diagnose.certificates import check_certificates
 from holdfast.server.diagnose.finding import Context
-from holdfast.server.pki import create_ca, issue_node
 
 
 @pytest.fixture

@@ -12,11 +12,11 @@ import pytest
 from support.peers import Certs, closed_port, eventually, node, run
 
 from holdfast.cluster.peer.tls import Kind, load_contexts
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.diagnose.cluster import judge_clock, judge_seal
 from holdfast.server.diagnose.finding import Finding, Peer
 from holdfast.server.diagnose.network import check_client_port, check_peer, check_port, resolve
 from holdfast.server.diagnose.node_status import NodeStatus
-from holdfast.server.pki import create_ca, issue_node
 
 TIMEOUT_S = 20.0
 

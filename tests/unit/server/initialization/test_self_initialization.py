@@ -17,7 +17,7 @@ from holdfast.client.snapshot_files import read_unseal_keys
 from holdfast.cluster.raft.autopilot import Autopilot
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import NotFound, Unavailable
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.initialization import contacts, service
 from holdfast.server.join import automatic
 from holdfast.server.node import Node

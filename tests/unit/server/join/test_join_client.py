@@ -14,7 +14,7 @@ from support.names import NAME, NameServer
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.v1 import join_pb2 as pb
 from holdfast.proto.v1.join_pb2_grpc import JoinServiceServicer, add_JoinServiceServicer_to_server
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.config_file import parse
 from holdfast.server.join import client
 from holdfast.server.join.join_token import JoinToken, fingerprint

@@ -19,13 +19,13 @@ from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
-from holdfast.server import pki
+from holdfast.server.certificates import pki
+from holdfast.server.certificates.peer import PeerCertificate, derive_authority
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.config_file import parse
 from holdfast.server.configuration import preflight
 from holdfast.server.join import automatic
 from holdfast.server.node import Node
-from holdfast.server.peer_certificates import PeerCertificate, derive_authority
 
 SECRET, OTHER_SECRET = "a" * 32, "b" * 32
 DAY_S = 86_400

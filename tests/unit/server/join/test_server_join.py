@@ -27,6 +27,7 @@ from holdfast.proto.errors import (
     PermissionDenied,
     Unauthenticated,
 )
+from holdfast.server.certificates.pki import create_ca
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.join import client, join_token
 from holdfast.server.join.ca import JoinEnvironment
@@ -34,7 +35,6 @@ from holdfast.server.join.engine import TOKENS_MAX, join_mounts
 from holdfast.server.join.join_token import JoinToken
 from holdfast.server.join.records import StoredNode, StoredToken, decode
 from holdfast.server.join.service import Joining
-from holdfast.server.pki import create_ca
 from holdfast.server.sys.join import FAILURES_PER_ADDRESS, FAILURES_TOGETHER, UNDER_WAY_MAX, WINDOW_S, Attempts
 from holdfast.storage.transaction import Transaction
 

@@ -12,8 +12,8 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.gateways.common.health import HealthReport, state_of
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import Address, TlsFiles
-from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.telemetry.http import MetricsServer
 from holdfast.server.telemetry.metrics import Metrics, NodeState
 

@@ -11,10 +11,10 @@ from click.testing import CliRunner, Result
 from holdfast.cluster.seal.providers.contract import ProviderError
 from holdfast.cluster.seal.providers.references import with_references_resolved
 from holdfast.common.proxy import Proxy
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import ConfigError, NodeConfig, election_timeout_s, outbound_proxy
 from holdfast.server.config_file import load, parse
 from holdfast.server.configuration.convert import config_commands
-from holdfast.server.pki import create_ca, issue_node
 from holdfast.server.process import identity
 
 HCL = """

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from holdfast.common.clock import is_ahead
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server import pki
+from holdfast.server.certificates import pki
 from holdfast.server.config import GENERATED_SECRET, ConfigError, NodeConfig
 from holdfast.server.configuration.private_files import readable_by_all
 
@@ -39,7 +39,7 @@ CHECK_INTERVAL_S = 2.0
 _CA_VALIDITY = (datetime(2020, 1, 1, tzinfo=UTC), datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC))  # RFC 5280: no expiry
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.server.peer_certificates")
 
 
 def derive_authority(secret: bytes) -> pki.Authority:
