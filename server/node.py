@@ -65,8 +65,8 @@ from holdfast.gateways.vault.events import EventStreams
 from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import plugins
 from holdfast.server.api_address import ApiAddressUpdater
-from holdfast.server.audit import Auditing
-from holdfast.server.audit_settings import device_settings, own_paths
+from holdfast.server.audit.auditing import Auditing
+from holdfast.server.audit.settings import device_settings, own_paths
 from holdfast.server.azure_vault.engine import AzureVaultEngine
 from holdfast.server.certificates.peer import PeerCertificate
 from holdfast.server.certificates.reload import Certificates

@@ -26,7 +26,7 @@ from holdfast.common.durations import parse_seconds
 from holdfast.core.plugin.helpers import batches
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.server import config_file, dev
-from holdfast.server.audit_settings import DiscardingAuditSettings
+from holdfast.server.audit.settings import DiscardingAuditSettings
 from holdfast.server.config import ConfigError, LogConfig, NodeConfig
 from holdfast.server.lifecycle import run
 from holdfast.server.process.event_loop import run_loop

@@ -15,7 +15,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
-from holdfast.server import audit_settings, plugins
+from holdfast.server import plugins
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.certificates import peer as peer_certificates
 from holdfast.server.certificates.pki import issued_by
 from holdfast.server.config import ConfigError, NodeConfig, TlsFiles, issues_own_certificate

@@ -29,7 +29,7 @@ from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin.names import paced
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unimplemented
-from holdfast.server.audit import Auditing
+from holdfast.server.audit.auditing import Auditing
 from holdfast.server.config import NodeConfig
 from holdfast.server.members.member_version import query_supported_level, serve_supported_level
 from holdfast.server.replication.activation import read_api_authority

@@ -13,7 +13,8 @@ from holdfast.common.durations import parse_seconds
 from holdfast.core.audit import table
 from holdfast.core.plugin.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
-from holdfast.server import audit_settings, config_file, vault_config
+from holdfast.server import config_file, vault_config
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
 from holdfast.server.configuration import preflight
 from holdfast.server.requirements.configured import find_missing_libraries

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from holdfast.server.audit_settings import OwnPaths
+from holdfast.server.audit.settings import OwnPaths
 from holdfast.server.config import NodeConfig
 
 

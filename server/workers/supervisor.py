@@ -22,7 +22,7 @@ from holdfast.core.request import Request, Response
 from holdfast.core.shares.limit import LimitState
 from holdfast.gateways.common.usage import Usage
 from holdfast.proto.errors import Fatal, HoldfastError, from_wire
-from holdfast.server.audit_settings import OwnPaths
+from holdfast.server.audit.settings import OwnPaths
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import NodeConfig, SealSettings
 from holdfast.server.members.forwarding import Handle

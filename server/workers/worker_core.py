@@ -26,7 +26,7 @@ from holdfast.core.reads.read_path import Decline
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.core.tokens.access_keys import Signer
 from holdfast.proto.errors import AuditFailed, Fatal, HoldfastError, Sealed
-from holdfast.server.audit_settings import DeviceSettings
+from holdfast.server.audit.settings import DeviceSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link
 from holdfast.server.workers.proxies import ConsensusProxy, MainProxy, RateLimiterProxy

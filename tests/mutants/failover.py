@@ -58,7 +58,12 @@ MUTANTS = (
     Mutant(
         "leadership_moves_to_a_node_that_cannot_audit",
         "the leader changes faster than the key holders can generate an operation token",
-        Edit("server/audit.py", "Auditing._serve_can_audit", "b'yes' if await self.can_audit() else b''", "b'yes'"),
+        Edit(
+            "server/audit/auditing.py",
+            "Auditing._serve_can_audit",
+            "b'yes' if await self.can_audit() else b''",
+            "b'yes'",
+        ),
         (
             (
                 "tests/integration/cluster/replication/test_failover.py::"

@@ -16,7 +16,7 @@ from support.replication_sim.world import World
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.client.cli.operator.keys import decode_token
-from holdfast.server import audit_settings
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.replication import activation, recovery_log
 
 DR, PERFORMANCE = "sys/replication/dr", "sys/replication/performance"

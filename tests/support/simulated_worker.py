@@ -14,7 +14,7 @@ from holdfast.core.assembly import Settings
 from holdfast.core.request import Operation, Request, Response
 from holdfast.gateways.common.shedding import WAITING_MAX, Lane
 from holdfast.proto.errors import OutcomeUnknown, Unavailable
-from holdfast.server.audit_settings import OwnPaths, device_settings
+from holdfast.server.audit.settings import OwnPaths, device_settings
 from holdfast.server.config import AuditSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link

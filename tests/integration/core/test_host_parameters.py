@@ -20,7 +20,7 @@ from holdfast.common import http
 from holdfast.engines.database import mysql_connections, postgresql_connections
 from holdfast.engines.database.driver import Target
 from holdfast.proto.errors import InvalidArgument
-from holdfast.server.audit_settings import DEVICE_TYPES
+from holdfast.server.audit.settings import DEVICE_TYPES
 
 SUSPECT_NAME = re.compile(
     r"(^|_)(files?|dir|folder|sock(et)?|command|program|module|lib(rary)?|exec|keytab|script|plugin"

@@ -17,7 +17,7 @@ from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Request, Response
-from holdfast.server.audit_settings import OwnPaths, device_settings
+from holdfast.server.audit.settings import OwnPaths, device_settings
 from holdfast.server.config import AuditSettings
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.server.workers.link import Link

@@ -22,7 +22,7 @@ from support.races.world import NAMESPACE, Place, State, World
 from support.replication_sim.runner import Result, simulate
 
 from holdfast.cluster.clock import ClusterClock
-from holdfast.server import audit_settings
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.clock.purge_hold import PurgeHold
 from holdfast.server.config import AuditSettings
 from holdfast.server.node import Node

@@ -35,7 +35,7 @@ from holdfast.engines.kv import KvEngine
 from holdfast.gateways.common.snapshots import SnapshotStreams
 from holdfast.proto.errors import Fatal, OutcomeUnknown, ShareRejected, Unavailable
 from holdfast.server import plugins
-from holdfast.server.audit_settings import OwnPaths
+from holdfast.server.audit.settings import OwnPaths
 from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import ApiConfig, ClusterConfig, InitialMember, NodeConfig, SealSettings, TlsFiles
 from holdfast.server.node import Node

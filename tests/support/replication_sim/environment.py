@@ -32,7 +32,8 @@ from holdfast.core.plugin.helpers import due_index
 from holdfast.core.plugin.helpers.credentials import rotation
 from holdfast.core.watch import watches
 from holdfast.engines.database import DatabaseEngine
-from holdfast.server import audit_settings, node
+from holdfast.server import node
+from holdfast.server.audit import settings as audit_settings
 
 REQUEST_WINDOW_S, REQUESTS_GONE_S = 6, 8
 """How long request IDs and unused keys are retained. The product's 120 s and 180 s would cost too much CPU time."""

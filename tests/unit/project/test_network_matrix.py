@@ -12,7 +12,7 @@ from holdfast.audit_devices.common.destinations import UNRESTRICTED
 from holdfast.cluster.peer.tls import Kind
 from holdfast.cluster.seal.providers.catalogue import TYPES
 from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS
-from holdfast.server.audit_settings import DEVICE_TYPES
+from holdfast.server.audit.settings import DEVICE_TYPES
 from holdfast.server.plugins import load
 
 _LOCAL = {*SELF_CONTAINED, "audit/file", "seal/age", "seal/pkcs11"}

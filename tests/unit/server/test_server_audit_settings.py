@@ -12,7 +12,7 @@ from holdfast.core.audit import table
 from holdfast.core.audit.hashing import KEY_PATH
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import AlreadyExists, AuditFailed, FailedPrecondition
-from holdfast.server import audit_settings
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.config import AuditDeviceSettings, AuditSettings, ConfigError, NodeConfig
 from holdfast.server.config_file import parse
 

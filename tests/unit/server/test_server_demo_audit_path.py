@@ -6,7 +6,7 @@ import pytest
 
 from holdfast.audit_devices.common.destinations import Destinations
 from holdfast.proto.errors import FailedPrecondition
-from holdfast.server import audit_settings
+from holdfast.server.audit import settings as audit_settings
 
 PACKAGE = Path(audit_settings.__file__).parents[1]
 

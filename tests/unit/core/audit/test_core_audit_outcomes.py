@@ -27,7 +27,7 @@ from holdfast.core.plugin import Operation, PathSpec, Response
 from holdfast.core.plugin.audit_device import Chain, chain_mac
 from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.proto.errors import Corruption, HoldfastError, NotFound
-from holdfast.server.members import audit_search as peers_module
+from holdfast.server.audit import search as peers_module
 
 START = "2027-01-01T00:00:00.000000000Z"
 VALUE = {"data": {"a": 1}}

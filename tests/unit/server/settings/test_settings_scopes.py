@@ -8,7 +8,7 @@ import pytest
 import yaml
 from reference.settings import list_keys, scopes_of
 
-from holdfast.server import audit_settings
+from holdfast.server.audit import settings as audit_settings
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.server.config_file import parse
 from holdfast.server.settings.copies import NOT_SENT, apply_settings, export_settings

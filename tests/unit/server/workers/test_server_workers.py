@@ -45,7 +45,7 @@ from holdfast.proto.errors import (
     Unauthenticated,
     Unavailable,
 )
-from holdfast.server.audit_settings import OwnPaths
+from holdfast.server.audit.settings import OwnPaths
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ApiConfig, ClusterConfig, NodeConfig, TlsFiles
 from holdfast.server.telemetry.metrics import Metrics

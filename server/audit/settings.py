@@ -119,7 +119,7 @@ def _shared_directories(config: NodeConfig, config_file: Path | None) -> Iterato
 
 def program_paths(config_file: Path | None) -> list[Path]:
     """Return the paths of Holdfast's code. A node of `make run` is inside the checkout, with its audit log."""
-    package = Path(__file__).parents[1]
+    package = Path(__file__).parents[2]
     demo = package / ".demo"
     if config_file is None or not Path(os.path.realpath(config_file)).is_relative_to(demo):
         return [package]

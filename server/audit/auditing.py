@@ -20,8 +20,8 @@ from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
 from holdfast.proto.errors import HoldfastError, Unimplemented
-from holdfast.server.audit_settings import DeviceSettings
-from holdfast.server.members.audit_search import SearchPeers
+from holdfast.server.audit.search import SearchPeers
+from holdfast.server.audit.settings import DeviceSettings
 from holdfast.server.members.forwarding import call_member
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.telemetry.metrics import Metrics
@@ -37,7 +37,7 @@ TEST_CALL = "audit-device-test"
 CAN_AUDIT_CALL = "can-audit"
 """Releases up to 0.3.0 lack this call."""
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.server.audit")
 
 
 class _Test(msgspec.Struct, frozen=True, array_like=True):

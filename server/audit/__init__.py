@@ -1,0 +1,1 @@
+"""A node's audit devices, their settings, and the search across the members."""
