@@ -323,11 +323,11 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     telemetry: TelemetryConfig = TelemetryConfig()
     seal: SealSettings = SealSettings()
     raft: RaftSettings = RaftSettings()
-    memory_lock: Literal["auto", "on", "off"] = "auto"  # see server/memory.py
+    memory_lock: Literal["auto", "on", "off"] = "auto"  # see server/process/memory.py
     cache_size: str | int = "128MiB"  # the memory budget of the request caches; see storage/cache.py
     workers: Annotated[int, msgspec.Meta(ge=0, le=WORKERS_MAX)] = 0  # see server/workers/DESIGN.md
     shutdown_delay: str | int | float = 0  # see `Node.stop`
-    disk_reserve: str | int = "auto"  # a size, or auto; see server/disk.py
+    disk_reserve: str | int = "auto"  # a size, or auto; see server/process/disk.py
     snapshots: SnapshotSettings | None = None
     initialize: InitializeSettings | None = None
     log: LogConfig = LogConfig()

@@ -14,9 +14,9 @@ from holdfast.common.systemd import ServiceManager
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.config import ConfigError, NodeConfig, cache_bytes
-from holdfast.server.garbage_collector import GarbageCollector
 from holdfast.server.node import Node
 from holdfast.server.process.exits import EXIT_FATAL
+from holdfast.server.process.garbage_collector import GarbageCollector
 from holdfast.server.process.setup import on_hangup, on_termination, process_age_ms, tune_garbage_collector
 
 log = structlog.stdlib.get_logger(__name__)

@@ -318,8 +318,8 @@ def _run(file: Path, log_flags: Mapping[str, str] | None = None) -> int:
     from holdfast.common.network.resolver import NODE_NAMES
     from holdfast.server.config import outbound_proxy
     from holdfast.server.lifecycle import run
-    from holdfast.server.memory import lock_memory
     from holdfast.server.process.event_loop import run_loop
+    from holdfast.server.process.memory import lock_memory
     from holdfast.server.telemetry.logging import configure
 
     if not (config.outbound_proxy or config.vault_mode) and any(map(os.environ.get, ("HTTPS_PROXY", "https_proxy"))):

@@ -85,7 +85,6 @@ from holdfast.server.config import (
     shutdown_delay_s,
 )
 from holdfast.server.configuration import binary_plugins
-from holdfast.server.disk import DiskWatch
 from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.grpc_methods import build_grpc_methods
 from holdfast.server.import_status import ImportStatus
@@ -101,10 +100,11 @@ from holdfast.server.members.client_count import ClientCount
 from holdfast.server.members.destinations import ClusterDestinations
 from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded, serve_reads, serve_submissions
 from holdfast.server.members.member_status import MemberStatus, MemberStatuses
-from holdfast.server.memory import overwrite_freed_memory_soon
 from holdfast.server.plugin_gate import PluginGate
 from holdfast.server.process import identity
+from holdfast.server.process.disk import DiskWatch
 from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
+from holdfast.server.process.memory import overwrite_freed_memory_soon
 from holdfast.server.process.setup import DataFolder
 from holdfast.server.replication.connections import clear_caches_after_restores, watch_positions
 from holdfast.server.replication.filters import PathFilters

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from holdfast.gateways.http.connection_limit import connections_max
 from holdfast.server.diagnose.finding import Context, Finding, failed, passed, warned
-from holdfast.server.memory import lock_problem, swap_is_on
+from holdfast.server.process.memory import lock_problem, swap_is_on
 from holdfast.server.process.setup import FILES_MAX
 
 CONNECTIONS_WARN = 20_000

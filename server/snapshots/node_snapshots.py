@@ -23,8 +23,8 @@ from holdfast.core.restore.records import Declarations
 from holdfast.server.config import (
     NodeConfig,
 )
-from holdfast.server.disk import DiskWatch
 from holdfast.server.initialization.progress import InitializationGate
+from holdfast.server.process.disk import DiskWatch
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.service.backup_target import BackupTargetMonitor
 from holdfast.server.service.checks import FailedCheck

@@ -40,9 +40,9 @@ from holdfast.server.audit.settings import device_settings
 from holdfast.server.client_app import build_client_app, build_interceptor
 from holdfast.server.client_ports import ClientPorts
 from holdfast.server.config import ConfigError, NodeConfig, cache_bytes, core_settings
-from holdfast.server.garbage_collector import GarbageCollector
-from holdfast.server.memory import lock_memory
 from holdfast.server.process.exits import EXIT_ERROR
+from holdfast.server.process.garbage_collector import GarbageCollector
+from holdfast.server.process.memory import lock_memory
 from holdfast.server.process.setup import harden, tune_garbage_collector
 from holdfast.server.telemetry.log_lines import LineHandler
 from holdfast.server.telemetry.logging import configure

@@ -22,14 +22,19 @@ MUTANTS = (
         "leader_without_room_stores_on",
         "the disks of all nodes fill together, and all nodes end at once",
         Edit(
-            "server/disk.py", "DiskRoom.check_here", "if self.low: ...", "if self.low and self.available_bytes > 0: ..."
+            "server/process/disk.py",
+            "DiskRoom.check_here",
+            "if self.low: ...",
+            "if self.low and self.available_bytes > 0: ...",
         ),
         (_DISK + "leader_with_full_disk_transfers_leadership",),
     ),
     Mutant(
         "leader_looks_at_its_own_disk_only",
         "the followers' disks fill, and a quorum of nodes ends at once",
-        Edit("server/disk.py", "DiskRoom.check", "2 * len(low) >= len(voters)", "2 * len(low) > 2 * len(voters)"),
+        Edit(
+            "server/process/disk.py", "DiskRoom.check", "2 * len(low) >= len(voters)", "2 * len(low) > 2 * len(voters)"
+        ),
         (_DISK + "writes_stop_while_majority_has_full_disks",),
     ),
     Mutant(

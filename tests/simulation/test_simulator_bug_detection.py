@@ -21,7 +21,7 @@ from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal.quorum_guard import QuorumWatch, WatchResult
 from holdfast.core.pipeline import idempotency
 from holdfast.proto.errors import Fatal
-from holdfast.server.disk import DiskRoom
+from holdfast.server.process.disk import DiskRoom
 
 SEEDS = 60
 """The number of seeds within which a bug must be detected."""

@@ -19,7 +19,7 @@ from holdfast.core.background.suspension import SuspensionDetector
 from holdfast.core.pipeline import idempotency
 from holdfast.core.request import RequestId
 from holdfast.proto.errors import Fatal, HoldfastError, NoLeader, NotLeader, Sealed
-from holdfast.server.disk import DiskRoom
+from holdfast.server.process.disk import DiskRoom
 from holdfast.storage.batch import Batch
 
 GRACE_S = 0.8

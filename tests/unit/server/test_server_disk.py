@@ -14,7 +14,7 @@ from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Member, Role
 from holdfast.proto.errors import NoSpace, StorageFailed
-from holdfast.server.disk import LOOK_NEAR_S, LOOK_S, DiskWatch
+from holdfast.server.process.disk import LOOK_NEAR_S, LOOK_S, DiskWatch
 from holdfast.server.process.setup import DataFolder
 
 NAMES = ("node-1", "node-2", "node-3")

@@ -5,7 +5,7 @@ import gc
 import sys
 from unittest.mock import call, patch
 
-from holdfast.server.garbage_collector import HEAP_CHECK_INTERVALS, GarbageCollector
+from holdfast.server.process.garbage_collector import HEAP_CHECK_INTERVALS, GarbageCollector
 
 
 async def test_the_oldest_generation_is_collected_only_when_the_heap_outgrows_the_caches() -> None:

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 from support.process_memory import find
 
-from holdfast.server import memory
-from holdfast.server.memory import has_lock_capability, swap_is_on
+from holdfast.server.process import memory
+from holdfast.server.process.memory import has_lock_capability, swap_is_on
 
-PREPARE = "import sys, resource\nfrom holdfast.server.memory import lock_memory, overwrite_freed_memory\n"
+PREPARE = "import sys, resource\nfrom holdfast.server.process.memory import lock_memory, overwrite_freed_memory\n"
 
 
 def run(script: str) -> str:
@@ -35,7 +35,7 @@ def test_mlock_denial_is_ignored_in_auto_mode_and_fatal_when_required() -> None:
     drop = (
         "import ctypes\n"
         "resource.setrlimit(resource.RLIMIT_MEMLOCK, (65536, 65536))\n"
-        "import holdfast.server.memory as memory\n"
+        "import holdfast.server.process.memory as memory\n"
         "memory.has_lock_capability = lambda: False\n"
     )
     assert "False" in run(f"{drop}print(lock_memory('auto'))")

@@ -43,7 +43,7 @@ def test_configuration_selects_the_proxy(
         mock.patch.object(main, "_log_config"),
         mock.patch("msgspec.structs.replace", lambda config, **_: config),
         mock.patch("holdfast.server.telemetry.logging.configure"),
-        mock.patch("holdfast.server.memory.lock_memory"),
+        mock.patch("holdfast.server.process.memory.lock_memory"),
         mock.patch("holdfast.server.lifecycle.run", mock.Mock()),
         mock.patch("holdfast.server.process.event_loop.run_loop", return_value=0),
     ):

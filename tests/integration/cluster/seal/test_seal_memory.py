@@ -12,7 +12,7 @@ from holdfast.client.local_node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal import shamir, shares
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config
-from holdfast.server.memory import has_lock_capability
+from holdfast.server.process.memory import has_lock_capability
 from holdfast.storage.keyring import Keyring
 from holdfast.storage.rocksdb import RocksStore
 

@@ -53,7 +53,7 @@ CACHED_BYTES_MAX = 1032
 
 _CACHED_BLOCKS = 32
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.server.memory")
 
 
 def lock_memory(mode: MemoryLock) -> bool:

@@ -31,7 +31,7 @@ _BLOCK_BYTES = 48
 
 _NEVER = 2**31 - 1
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.server.garbage_collector")
 
 
 class GarbageCollector:

@@ -72,7 +72,7 @@ hundreds of megabytes per second.
 RESERVE_BYTES, RESERVE_SHARE = 256 * 1024 * 1024, 0.25
 """The default reserve: this many bytes, but at most this fraction of the disk."""
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.server.disk")
 
 
 class DiskWatch:
