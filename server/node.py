@@ -64,7 +64,6 @@ from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.gateways.vault.events import EventStreams
 from holdfast.proto.errors import Fatal, HoldfastError, Uninitialized
 from holdfast.server import plugins
-from holdfast.server.api_address import ApiAddressUpdater
 from holdfast.server.audit.auditing import Auditing
 from holdfast.server.audit.settings import device_settings, own_paths
 from holdfast.server.azure_vault.engine import AzureVaultEngine
@@ -85,7 +84,6 @@ from holdfast.server.config import (
     shutdown_delay_s,
 )
 from holdfast.server.configuration import binary_plugins
-from holdfast.server.feature_level import FeatureLevelManager
 from holdfast.server.grpc_methods import build_grpc_methods
 from holdfast.server.import_status import ImportStatus
 from holdfast.server.inconsistencies import Inconsistencies
@@ -96,10 +94,13 @@ from holdfast.server.initialization.service import SelfInitialization
 from holdfast.server.initialization.survey import Survey
 from holdfast.server.join.automatic import AutomaticJoin, defers_founding
 from holdfast.server.join.service import Joining
+from holdfast.server.members.api_address import ApiAddressUpdater
 from holdfast.server.members.client_count import ClientCount
 from holdfast.server.members.destinations import ClusterDestinations
+from holdfast.server.members.feature_level import FeatureLevelManager
 from holdfast.server.members.forwarding import PeerForwarder, serve_forwarded, serve_reads, serve_submissions
 from holdfast.server.members.member_status import MemberStatus, MemberStatuses
+from holdfast.server.members.version_history import VersionHistory
 from holdfast.server.plugin_gate import PluginGate
 from holdfast.server.process import identity
 from holdfast.server.process.disk import DiskWatch
@@ -142,7 +143,6 @@ from holdfast.server.telemetry.instrumented_consensus import InstrumentedConsens
 from holdfast.server.telemetry.loop_lag import LoopLagMonitor
 from holdfast.server.telemetry.metrics import Metrics, NodeState
 from holdfast.server.upkeep import Upkeep
-from holdfast.server.version_history import VersionHistory
 from holdfast.server.workers.service import NodeParts
 from holdfast.server.workers.supervisor import Supervisor
 from holdfast.storage.barrier import Barrier

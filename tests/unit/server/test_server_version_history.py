@@ -4,7 +4,7 @@ from support.core_node import CoreNode
 from support.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.server.version_history import VersionHistory
+from holdfast.server.members.version_history import VersionHistory
 
 
 async def test_version_is_recorded_on_first_leadership() -> None:

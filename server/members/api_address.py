@@ -20,7 +20,7 @@ INTERVAL_S = 1.0
 TIMEOUT_S = 5.0
 """The timeout of one update."""
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.server.api_address")
 
 
 class ApiAddressUpdater:
