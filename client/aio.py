@@ -18,7 +18,6 @@ from holdfast.client.api_keys import AsyncKeys
 from holdfast.client.calls import auth
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
-from holdfast.client.channels import channel_arguments, credentials
 from holdfast.client.config import ClientConfig
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.retry import Effect
@@ -26,6 +25,7 @@ from holdfast.client.seal_providers import AsyncSealProviders
 from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
 from holdfast.client.sites.checker_aio import AsyncSiteChecker
 from holdfast.client.sync import Client
+from holdfast.client.transport.channels import channel_arguments, credentials
 from holdfast.client.watch_aio import AsyncKvWatch, is_cancelling
 from holdfast.common.clock import elapsed_s
 
@@ -205,8 +205,8 @@ class AsyncClient(ClientBase):
         if key not in self._channels:
             next_hop, options = channel_arguments(config, address)
             if transport is not Transport.GRPC:
-                from holdfast.client.web_channel import CHANNELS
-                from holdfast.client.web_channel_aio import AsyncWebChannel
+                from holdfast.client.transport.web_channel import CHANNELS
+                from holdfast.client.transport.web_channel_aio import AsyncWebChannel
 
                 self._channels[key] = cast("aio.Channel", AsyncWebChannel(CHANNELS[transport](config, address)))
             elif config.uses_tls(address):

@@ -19,7 +19,7 @@ def read_cluster_status(client: Client) -> SealStatus:
     If there is none, return that of another node, preferably an initialized one. Raise if no node responds.
     """
     from holdfast.client.calls import sys  # a command's help must not load gRPC
-    from holdfast.client.grpc_errors import Failure
+    from holdfast.client.transport.grpc_errors import Failure
 
     call = sys.seal_status()._replace(pinned=False)
     sealed: list[SealStatus] = []

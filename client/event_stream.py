@@ -13,9 +13,9 @@ from http import HTTPStatus
 from urllib.parse import parse_qsl, quote, urlencode
 
 from holdfast.client.config import ClientConfig
-from holdfast.client.dialer import Dialer
-from holdfast.client.http_tls import tls_context
-from holdfast.client.websocket import Closed, read_messages
+from holdfast.client.transport.dialer import Dialer
+from holdfast.client.transport.http_tls import tls_context
+from holdfast.client.transport.websocket import Closed, read_messages
 from holdfast.common.http import USER_AGENT
 from holdfast.proto.errors import HoldfastError, Overloaded, PermissionDenied, Unavailable, from_wire
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from holdfast.client.grpc_errors import Failure, TlsFailed
+from holdfast.client.transport.grpc_errors import Failure, TlsFailed
 from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 

@@ -16,9 +16,15 @@ from typing import Any, NamedTuple, Self
 
 from holdfast.client.calls.call import Call
 from holdfast.client.config import ClientConfig, checked_token
-from holdfast.client.grpc_errors import Failure, RpcFailure, has_selected_port, needs_http1, translate_with_route
-from holdfast.client.proxies import find_route
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession
+from holdfast.client.transport.grpc_errors import (
+    Failure,
+    RpcFailure,
+    has_selected_port,
+    needs_http1,
+    translate_with_route,
+)
+from holdfast.client.transport.proxies import find_route
 from holdfast.proto.errors import HoldfastError
 
 # Hedging: a read that is slower than the 95th percentile is also sent to a second node, for at most 5 % of reads. This

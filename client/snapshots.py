@@ -16,10 +16,10 @@ import grpc
 
 from holdfast.client.api import Run
 from holdfast.client.calls.call import Call
-from holdfast.client.grpc_errors import LocalError, RpcFailure
 from holdfast.client.retry import Effect
 from holdfast.client.session import ClientState
 from holdfast.client.snapshot_files import SnapshotInfo, inspect, new_file
+from holdfast.client.transport.grpc_errors import LocalError, RpcFailure
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import STREAMED_FORMAT, check_of

@@ -22,11 +22,11 @@ from holdfast.client.api import Kv, Logical
 from holdfast.client.calls import auth
 from holdfast.client.calls.auth import Code
 from holdfast.client.calls.call import Call
-from holdfast.client.channels import channel_arguments, credentials
 from holdfast.client.config import ClientConfig
-from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent, LogicalResponse
 from holdfast.client.session import Attempt, CallSession, ClientBase, Transport
+from holdfast.client.transport.channels import channel_arguments, credentials
+from holdfast.client.transport.grpc_errors import RpcFailure
 from holdfast.common.clock import elapsed_s
 
 if TYPE_CHECKING:
@@ -273,7 +273,7 @@ class Client(ClientBase):
         if key not in self._channels:
             next_hop, options = channel_arguments(config, address)
             if transport is not Transport.GRPC:
-                from holdfast.client.web_channel import CHANNELS
+                from holdfast.client.transport.web_channel import CHANNELS
 
                 self._channels[key] = cast("grpc.Channel", CHANNELS[transport](config, address))
             elif config.uses_tls(address):

@@ -12,10 +12,10 @@ from typing import Any, Protocol, Self, cast
 import grpc
 
 from holdfast.client.calls.call import Call
-from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent, KvEventKind
 from holdfast.client.session import Attempt, CallSession, ClientState
 from holdfast.client.sites.checker import SiteChecker
+from holdfast.client.transport.grpc_errors import RpcFailure
 from holdfast.proto.v1 import kv_pb2 as pb
 
 QUIET = (KvEventKind.STANDING, KvEventKind.HEARTBEAT)

@@ -9,10 +9,10 @@ from typing import Self
 from grpc import aio
 
 from holdfast.client.calls.call import Call
-from holdfast.client.grpc_errors import RpcFailure
 from holdfast.client.results import KvEvent
 from holdfast.client.session import Attempt, ClientState
 from holdfast.client.sites.checker_aio import AsyncSiteChecker
+from holdfast.client.transport.grpc_errors import RpcFailure
 from holdfast.client.watch import QUIET, Attempts, Broken, OpenStream, Watch
 
 

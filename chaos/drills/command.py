@@ -19,7 +19,7 @@ from holdfast.client.cli.app import App, Group
 from holdfast.client.cli.argv import Vocabulary, normalize
 from holdfast.client.cli.errors import EXIT_LOCAL
 from holdfast.client.cli.main import cli, run
-from holdfast.client.grpc_errors import LocalError
+from holdfast.client.transport.grpc_errors import LocalError
 
 ERROR_BYTES_MAX = 4096
 """The maximum recorded length of an error. It fits in a pipe's buffer, so the writer never blocks."""

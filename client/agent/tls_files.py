@@ -7,9 +7,9 @@ import dataclasses
 import hashlib
 from pathlib import Path
 
-from holdfast.client.channels import credentials
 from holdfast.client.config import ClientConfig, read_ca_directory
-from holdfast.client.http_tls import tls_context
+from holdfast.client.transport.channels import credentials
+from holdfast.client.transport.http_tls import tls_context
 
 
 class TlsFiles:

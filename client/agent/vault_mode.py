@@ -6,9 +6,9 @@ import contextlib
 from collections.abc import Iterator
 
 from holdfast.client.config import ClientConfig
-from holdfast.client.dialer import VAULT_MODE_HEADER, Dialer, is_holdfast
-from holdfast.client.http_tls import tls_context
 from holdfast.client.local_errors import LocalError
+from holdfast.client.transport.dialer import VAULT_MODE_HEADER, Dialer, is_holdfast
+from holdfast.client.transport.http_tls import tls_context
 from holdfast.common.http import HttpError, Response
 
 _CONNECT_S = 2.0

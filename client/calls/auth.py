@@ -7,8 +7,8 @@ from typing import Any
 
 from holdfast.client.calls import logical
 from holdfast.client.calls.call import Call, text
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.results import LogicalResponse
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto.errors import HoldfastError, PermissionDenied
 
 

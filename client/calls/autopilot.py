@@ -8,9 +8,9 @@ from typing import Any
 from google.protobuf.duration_pb2 import Duration
 
 from holdfast.client.calls.call import Call, Service, result
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.operator_results import AutopilotConfiguration, AutopilotServer, AutopilotState
 from holdfast.client.retry import Effect
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto.v1 import autopilot_pb2 as pb
 
 _SERVICE = Service("AutopilotService", pb)

@@ -12,8 +12,8 @@ from google.protobuf.duration_pb2 import Duration
 from google.protobuf.message import Message
 from google.protobuf.timestamp_pb2 import Timestamp
 
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.retry import Effect
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.common import json_codec
 from holdfast.proto.errors import HoldfastError
 

@@ -8,7 +8,6 @@ from functools import partial
 from typing import Any
 
 from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.key_results import (
     KeyStatus,
     NewShares,
@@ -18,6 +17,7 @@ from holdfast.client.key_results import (
     RotationPolicy,
 )
 from holdfast.client.retry import Effect
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.proto.v1 import keys_pb2 as pb
 

@@ -9,9 +9,9 @@ from typing import Any, TypeVar, cast
 from google.protobuf.duration_pb2 import Duration
 
 from holdfast.client.calls.call import Call, check_unsigned, decode_object, encode_object, moment, text
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.results import KeyPage, KvAuthor, KvEvent, KvEventKind, KvMetadata, KvSecret, KvVersion
 from holdfast.client.retry import Effect
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto import errors
 from holdfast.proto.v1 import kv_pb2 as pb
 

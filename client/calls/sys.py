@@ -6,7 +6,6 @@ from datetime import timedelta
 
 from holdfast.client.calls.call import Call, Service, check_unsigned, result, text
 from holdfast.client.calls.seal_provider import healths
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.operator_results import (
     ClusterUnseal,
     Health,
@@ -18,6 +17,7 @@ from holdfast.client.operator_results import (
     ServiceStatus,
 )
 from holdfast.client.retry import Effect
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto.v1 import sys_pb2 as pb
 
 _SERVICE = Service("SysService", pb)

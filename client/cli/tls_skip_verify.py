@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import cast
 
 from holdfast.client.config import ClientConfig
-from holdfast.client.dialer import Dialer
-from holdfast.client.grpc_errors import expired
-from holdfast.client.proxies import find_route
+from holdfast.client.transport.dialer import Dialer
+from holdfast.client.transport.grpc_errors import expired
+from holdfast.client.transport.proxies import find_route
 from holdfast.common.http import ExpiredCertificate
 from holdfast.common.tls import client_context
 from holdfast.proto.errors import Unavailable

@@ -11,7 +11,7 @@ from typing import IO, Any, Self, TypeVar
 from urllib.parse import urlsplit
 
 from holdfast.client.local_errors import LocalError
-from holdfast.client.proxies import find_route
+from holdfast.client.transport.proxies import find_route
 from holdfast.common import http, json_codec
 from holdfast.proto.errors import HoldfastError, NotFound, PermissionDenied, Unavailable
 

@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 from holdfast.client.calls.call import Call
-from holdfast.client.grpc_errors import Failure
 from holdfast.client.session import Attempt, CallSession, ClientState
 from holdfast.client.sites.selection import HEALTH, Probe, SiteSelection
+from holdfast.client.transport.grpc_errors import Failure
 from holdfast.proto.errors import HoldfastError
 from holdfast.proto.v1.sys_pb2 import HealthResponse
 

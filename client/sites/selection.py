@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import Any, NamedTuple
 
 from holdfast.client.calls.call import Call, Service
-from holdfast.client.grpc_errors import Failure
 from holdfast.client.retry import Effect, RetryPolicy, RetrySession
 from holdfast.client.session import Attempt, CallSession, ClientState
+from holdfast.client.transport.grpc_errors import Failure
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.v1 import sys_pb2 as pb
 

@@ -19,10 +19,10 @@ from dataclasses import dataclass
 
 from holdfast.client.agent.proxy.messages import ProxyResponse, Request, Unreachable, header
 from holdfast.client.config import ClientConfig
-from holdfast.client.dialer import Dialer
-from holdfast.client.http_tls import tls_context
 from holdfast.client.retry import REQUEST_AGE_S_MAX
 from holdfast.client.session import RequestIds
+from holdfast.client.transport.dialer import Dialer
+from holdfast.client.transport.http_tls import tls_context
 from holdfast.common.clock import elapsed_s
 from holdfast.common.http import TimedOut, UntrustedCertificate, translate
 

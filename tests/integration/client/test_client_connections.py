@@ -21,14 +21,15 @@ from support.connect_proxy import SILENT, ConnectProxy, connect_proxy
 from support.fork_server import extend_election_timeouts
 from support.running import Running, eventually, running_cluster
 
-from holdfast.client import AsyncClient, Client, ClientConfig, dialer, errors
+from holdfast.client import AsyncClient, Client, ClientConfig, errors
 from holdfast.client.agent.proxy.messages import Request
 from holdfast.client.agent.proxy.nodes import Nodes
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
-from holdfast.client.http_tls import tls_context
 from holdfast.client.local_node import free_ports
 from holdfast.client.migration.json_api import JsonApi
-from holdfast.client.trust import GRPC_ROOTS_VARIABLE, default_roots
+from holdfast.client.transport import dialer
+from holdfast.client.transport.http_tls import tls_context
+from holdfast.client.transport.trust import GRPC_ROOTS_VARIABLE, default_roots
 from holdfast.common import http
 from holdfast.server.certificates.pki import create_ca, issue_node
 

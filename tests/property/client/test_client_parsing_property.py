@@ -13,7 +13,7 @@ from holdfast.client.calls.call import decode_object, encode_object
 from holdfast.client.cli.data import parse_data
 from holdfast.client.cli.output import plain, table
 from holdfast.client.durations import format_duration, parse_duration
-from holdfast.client.grpc_errors import LocalError
+from holdfast.client.transport.grpc_errors import LocalError
 
 texts = st.text(st.characters(exclude_categories=["Cs"]), max_size=20)
 keys = texts.filter(lambda key: key and not key.startswith("@") and "=" not in key)

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.client.grpc_errors import Failure, TlsFailed
 from holdfast.client.retry import REQUEST_AGE_S_MAX, Effect, RetryPolicy, RetrySession, Verdict, verdict
+from holdfast.client.transport.grpc_errors import Failure, TlsFailed
 from holdfast.proto import errors
 from holdfast.proto.errors import BY_REASON, HoldfastError
 

@@ -15,8 +15,8 @@ from support.sim.checks import PACE, Violation
 from support.sim.front import Found, Front, unless_fatal
 from support.sim.machines import ClientMachine
 
-from holdfast.client.grpc_errors import Failure
 from holdfast.client.retry import Effect, RetryPolicy, RetrySession
+from holdfast.client.transport.grpc_errors import Failure
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome, Role
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, OutcomeUnknown, Unavailable
 from holdfast.storage.batch import Batch, Precondition, Put, RequestRecord

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from support.fake_server import FakeNode, three_nodes
 
-from holdfast.client import channels
 from holdfast.client.cli.app import App
+from holdfast.client.transport import channels
 
 
 @pytest.fixture(autouse=True)

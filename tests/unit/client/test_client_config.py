@@ -8,8 +8,8 @@ from unittest import mock
 import pytest
 
 from holdfast.client import ClientConfig, LocalError
-from holdfast.client.channels import credentials
 from holdfast.client.config import TOKEN_FILE_NAME, parse_address, read_token_file, write_token_file
+from holdfast.client.transport.channels import credentials
 
 
 @pytest.mark.parametrize(

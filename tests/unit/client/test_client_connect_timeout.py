@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from holdfast.client import channels
-from holdfast.client.channels import CONNECT_TIMEOUT_MS
 from holdfast.client.config import ClientConfig
+from holdfast.client.transport import channels
+from holdfast.client.transport.channels import CONNECT_TIMEOUT_MS
 
 
 @pytest.mark.parametrize(

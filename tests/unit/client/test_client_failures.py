@@ -6,8 +6,8 @@ import grpc
 import pytest
 from support.fake_server import rich_status
 
-from holdfast.client.grpc_errors import TlsFailed, translate
 from holdfast.client.retry import Effect, RetryPolicy, RetrySession, Verdict, verdict
+from holdfast.client.transport.grpc_errors import TlsFailed, translate
 from holdfast.proto import errors
 from holdfast.proto.errors import BY_REASON, HoldfastError
 

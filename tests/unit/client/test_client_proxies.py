@@ -4,7 +4,7 @@ from unittest import mock
 
 import pytest
 
-from holdfast.client.proxies import find_route
+from holdfast.client.transport.proxies import find_route
 from holdfast.client.upgrade.client_checks import client_variables
 
 URL = "https://vault.corp.invalid:8200"

@@ -6,7 +6,7 @@ import pytest
 from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
-from holdfast.client.websocket import MESSAGE_BYTES_MAX, Closed, read_messages
+from holdfast.client.transport.websocket import MESSAGE_BYTES_MAX, Closed, read_messages
 
 
 @pytest.mark.parametrize("size", [0, 125, 126, 65536])

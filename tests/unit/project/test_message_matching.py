@@ -11,7 +11,7 @@ ROOT = Path(__file__).resolve().parents[3]
 
 EXCEPTIONS = {
     # A library or another product reports the cause only as text.
-    "client/web_channel.py:_connect",
+    "client/transport/web_channel.py:_connect",
     "engines/database/postgresql_connections.py:_is_wrong_password",
     "engines/database/postgresql_connections.py:_may_be_login_failure",
     "engines/database/postgresql_connections.py:connection_error",

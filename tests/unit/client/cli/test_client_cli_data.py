@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.client.cli.data import FILE_BYTES_MAX, parse_data
-from holdfast.client.grpc_errors import LocalError
+from holdfast.client.transport.grpc_errors import LocalError
 
 
 def reader(key: str) -> str:

@@ -7,8 +7,8 @@ from support.snapshot_files import file_of
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
-from holdfast.client.grpc_errors import LocalError
 from holdfast.client.snapshot_files import inspect, new_file
+from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto.snapshot_archive import Packer
 
 

@@ -8,7 +8,7 @@ import ssl
 import time
 
 from holdfast.client.config import ClientConfig
-from holdfast.client.proxies import find_route
+from holdfast.client.transport.proxies import find_route
 from holdfast.common.http import Connection, HttpError, Limits, Response, TimedOut, UntrustedCertificate
 from holdfast.common.network.connect import verifies_name
 

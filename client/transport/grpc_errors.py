@@ -16,7 +16,7 @@ from google.protobuf.message import DecodeError
 from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-untyped]
 
 from holdfast.client.local_errors import LocalError, TlsFailed
-from holdfast.client.proxies import Route
+from holdfast.client.transport.proxies import Route
 from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 

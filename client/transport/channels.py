@@ -9,9 +9,9 @@ from typing import Any
 import grpc
 
 from holdfast.client.config import ClientConfig
-from holdfast.client.grpc_errors import LocalError
-from holdfast.client.proxies import find_route
-from holdfast.client.trust import default_roots
+from holdfast.client.transport.grpc_errors import LocalError
+from holdfast.client.transport.proxies import find_route
+from holdfast.client.transport.trust import default_roots
 
 ANSWER_BYTES_MAX = 128 * 1024 * 1024
 """The maximum response size: a batch of 100 secrets of 1 MiB, with headroom."""

@@ -9,7 +9,7 @@ from typing import Any
 
 from grpc import aio
 
-from holdfast.client.web_channel import WebCall, WebChannel
+from holdfast.client.transport.web_channel import WebCall, WebChannel
 
 
 class AsyncWebChannel:

@@ -8,7 +8,7 @@ import ssl
 
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.client.trust import default_roots
+from holdfast.client.transport.trust import default_roots
 from holdfast.common.tls import client_context
 
 

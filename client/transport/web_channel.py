@@ -21,12 +21,12 @@ from urllib.parse import unquote
 from grpc import StatusCode
 from grpc.aio import AioRpcError, Metadata
 
-from holdfast.client.channels import ANSWER_BYTES_MAX, connect_timeout_ms
 from holdfast.client.config import ClientConfig
-from holdfast.client.dialer import Dialer
-from holdfast.client.grpc_errors import DETAILS_KEY, HTTP_STATUS_KEY, PORT_SELECTED_KEY
-from holdfast.client.http_tls import tls_context
 from holdfast.client.session import Transport
+from holdfast.client.transport.channels import ANSWER_BYTES_MAX, connect_timeout_ms
+from holdfast.client.transport.dialer import Dialer
+from holdfast.client.transport.grpc_errors import DETAILS_KEY, HTTP_STATUS_KEY, PORT_SELECTED_KEY
+from holdfast.client.transport.http_tls import tls_context
 from holdfast.common.http import USER_AGENT, HttpError, UntrustedCertificate
 
 IDLE_MAX, IDLE_S_MAX = 8, 4.0

@@ -1,0 +1,1 @@
+"""The client's connections: gRPC, gRPC-Web and WebSocket, with their TLS settings and proxies."""
