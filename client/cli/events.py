@@ -38,7 +38,7 @@ def subscribe(app: App, event_type: str, namespaces: tuple[str, ...], condition:
       holdfast events subscribe 'kv*'
       holdfast events subscribe -filter='data_path == secret/data/myapp/db' kv-v2/data-write
     """
-    from holdfast.client.event_stream import receive_events
+    from holdfast.client.cli.event_stream import receive_events
 
     config = app.connection_config()
     for event in receive_events(config, event_type, namespaces=namespaces, condition=condition):

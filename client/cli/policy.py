@@ -15,9 +15,9 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.data import FILE_BYTES_MAX, decode_text
 from holdfast.client.cli.errors import EXIT_REMOTE
 from holdfast.client.cli.output import table
+from holdfast.client.cli.policy_format import NotHcl, format_policy
 from holdfast.client.cli.text import without_mark
 from holdfast.client.local_errors import LocalError
-from holdfast.client.policy_format import NotHcl, format_policy
 
 
 @click.group("policy", cls=Group, context_settings=SETTINGS)

@@ -14,8 +14,8 @@ from structlog.testing import capture_logs
 from support import http_wire
 
 from holdfast.auth.aws import signed_message
-from holdfast.client import policy_format
 from holdfast.client.agent.templates import parse_template
+from holdfast.client.cli import policy_format
 from holdfast.cluster.peer import frames as peer_frames
 from holdfast.common import durations, hcl, json_codec
 from holdfast.common.gotemplate.lexer import TemplateError

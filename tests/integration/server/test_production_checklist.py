@@ -13,8 +13,8 @@ from support.command import Holdfast
 from support.prerequisites import ROOT
 from support.running import Running, configure, configured, eventually_passes, running_cluster
 
+from holdfast.client.cli.operator.production import CHECKS, Cluster, check_production, judge_unseal_keys
 from holdfast.client.local import LocalCluster
-from holdfast.client.production import CHECKS, Cluster, check_production, judge_unseal_keys
 from holdfast.server.main import cli
 
 PAGE = (ROOT / "docs/operations/production-checklist.md").read_text()
