@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from holdfast.client.cache_watch_plan import WATCHED_MAX
+from holdfast.client.cache.watch_plan import WATCHED_MAX
 from holdfast.client.results import KvEventKind
 from holdfast.proto.errors import HoldfastError, Unauthenticated, Unavailable
 

@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.examples import examples
 
-from holdfast.client.cache_entries import Entries, Key
-from holdfast.client.cache_watch_plan import Coverage, Lane
+from holdfast.client.cache.entries import Entries, Key
+from holdfast.client.cache.watch_plan import Coverage, Lane
 from holdfast.client.results import KvEvent, KvEventKind, KvSecret
 
 AGE_S = 10.0

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from support.sim.checks import PACE, Violation
 
-from holdfast.client.cache_entries import Entries, Key
+from holdfast.client.cache.entries import Entries, Key
 from holdfast.client.results import KvSecret
 
 if TYPE_CHECKING:

@@ -17,9 +17,9 @@ import pytest
 from support.fake_server import TOKEN, FakeNode
 
 from holdfast.client import Client, ClientConfig
-from holdfast.client.cache import AsyncCachedKv, CachedKv
-from holdfast.client.cache_entries import Entries, Key
-from holdfast.client.cache_watch_plan import WATCHED_MAX, Coverage
+from holdfast.client.cache.entries import Entries, Key
+from holdfast.client.cache.kv import AsyncCachedKv, CachedKv
+from holdfast.client.cache.watch_plan import WATCHED_MAX, Coverage
 from holdfast.client.results import KvEvent, KvEventKind, KvSecret
 from holdfast.proto.errors import PermissionDenied, Unavailable, Unimplemented
 
@@ -87,7 +87,7 @@ class Kv:
 
 @pytest.fixture
 def rig(monkeypatch: pytest.MonkeyPatch) -> Iterator[tuple[CachedKv, Kv, Clock, SimpleNamespace]]:
-    monkeypatch.setattr("holdfast.client.cache_watchers.GATHER_S", 0.001)
+    monkeypatch.setattr("holdfast.client.cache.watchers.GATHER_S", 0.001)
     kv, clock = Kv(), Clock()
     client = SimpleNamespace(kv=kv, token="one")
     with CachedKv(client, max_age_s=AGE_S, clock=clock) as cache:
@@ -245,7 +245,7 @@ def test_token_change_closes_watches(rig: Any) -> None:
 
 @pytest.mark.parametrize("how", ["closed", "dropped"])
 def test_discarded_cache_stops_watching(how: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.client.cache_watchers.GATHER_S", 0.001)
+    monkeypatch.setattr("holdfast.client.cache.watchers.GATHER_S", 0.001)
     kv = Kv()
     cache = CachedKv(SimpleNamespace(kv=kv, token="one"))
     cache.get("a")
@@ -278,7 +278,7 @@ def test_expiring_version_is_not_cached_beyond_max_age() -> None:
 
 
 async def test_async_cache_matches_sync_cache(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("holdfast.client.cache_watchers.GATHER_S", 0.0)
+    monkeypatch.setattr("holdfast.client.cache.watchers.GATHER_S", 0.0)
     kv, clock = Kv(), Clock()
     told: asyncio.Queue[KvEvent]
 

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from holdfast.client.cache import AsyncCachedKv, CachedKv, Entries, Key
+from holdfast.client.cache.kv import AsyncCachedKv, CachedKv, Entries, Key
 from holdfast.client.results import KvSecret
 from holdfast.client.transport.grpc_errors import LocalError
 from holdfast.proto.errors import Cancelled, NotFound, Overloaded

@@ -22,7 +22,7 @@ from support.vault_process import run_vault
 from support.websocket_client import open_websocket
 
 from holdfast.client import CachedKv
-from holdfast.client.cache_entries import Key
+from holdfast.client.cache.entries import Key
 from holdfast.client.local import LocalCluster, free_ports
 from holdfast.client.local_node import LocalNode
 from holdfast.proto.errors import HoldfastError

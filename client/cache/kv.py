@@ -28,8 +28,8 @@ from dataclasses import dataclass
 from typing import Self
 
 from holdfast.client.aio import AsyncClient
-from holdfast.client.cache_entries import Entries, Key, own
-from holdfast.client.cache_watchers import TaskWatcher, ThreadWatcher
+from holdfast.client.cache.entries import Entries, Key, own
+from holdfast.client.cache.watchers import TaskWatcher, ThreadWatcher
 from holdfast.client.results import KvSecret
 from holdfast.client.sync import FORK_HANDLERS, Client
 from holdfast.common.clock import elapsed_s

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from holdfast.client.cache_entries import Entries, Key
+from holdfast.client.cache.entries import Entries, Key
 from holdfast.client.results import KvEvent, KvEventKind
 from holdfast.proto.errors import HoldfastError, Unavailable
 

@@ -7,8 +7,8 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from holdfast.client.cache_entries import Entries, Key
-from holdfast.client.cache_watch_plan import GATHER_S, Coverage, Lane
+from holdfast.client.cache.entries import Entries, Key
+from holdfast.client.cache.watch_plan import GATHER_S, Coverage, Lane
 from holdfast.proto.errors import HoldfastError
 
 
