@@ -18,7 +18,7 @@ from typing import Any
 import yaml
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 MODULE = "holdfast.server.consensus_worker"
 RESPONSE_TIMEOUT_S = 120.0

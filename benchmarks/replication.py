@@ -24,7 +24,7 @@ from holdfast.benchmarks.servers.contract import ServerError
 from holdfast.benchmarks.servers.holdfast import StartedHoldfast
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.client.replication import DR, change, operation_token
 
 _WAIT_S = 600.0

@@ -27,7 +27,7 @@ import grpc
 from holdfast.benchmarks.expensive_requests import ExpensiveRequest, authenticated_requests, unauthenticated_requests
 from holdfast.benchmarks.processes import own_cpu_s
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 TARGET_MS = 50.0
 PROBE_PAUSE_S = 0.001

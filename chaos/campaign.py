@@ -26,7 +26,7 @@ from holdfast.chaos.hosts import sandbox, selection
 from holdfast.chaos.outcome import Outcome, Result
 from holdfast.chaos.runner import NODES_FOLDER, Settings, not_run
 from holdfast.chaos.scenario import ALONE, Scenario
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 
 FILE = "campaign.json"
 OUTPUT = "run.log"

@@ -21,7 +21,7 @@ import yaml
 from holdfast.chaos.hosts.contract import Host
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, daemon_command
+from holdfast.client.local.node import LocalNode, daemon_command
 from holdfast.client.operator_results import Leader
 
 PROBE_TIMEOUT_S = 1.0

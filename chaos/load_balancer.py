@@ -11,8 +11,8 @@ from typing import Literal
 from holdfast.chaos.hosts.contract import HostError
 from holdfast.chaos.vault_http import VaultConnection
 from holdfast.chaos.world import World
-from holdfast.client.local_node import LOOPBACK, free_ports
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.local.node import LOOPBACK, free_ports
+from holdfast.client.system.parent_watch import kill_on_exit
 
 DETECTION_S = 3.0
 """How long the health check takes to remove a node that fails it."""

@@ -23,7 +23,7 @@ import click
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LOOPBACK, LocalClusterError, LocalNode, PortTaken, free_ports
+from holdfast.client.local.node import LOOPBACK, LocalClusterError, LocalNode, PortTaken, free_ports
 
 SHARES_FILE = "INSECURE-shares.txt"
 ENVIRONMENT_FILE = "env.sh"

@@ -15,7 +15,7 @@ from hypothesis import settings
 from support.cheap_secrets import hash_quickly, keys_made_before
 from support.examples import USUALLY, depend_on_the_test_alone
 
-from holdfast.client import local_node
+from holdfast.client.local import node as local_node
 from holdfast.common.network.resolver import NODE_NAMES, SERVER_NAMES
 from holdfast.core.audit.broker import AuditBroker
 

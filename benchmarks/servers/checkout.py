@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from holdfast.benchmarks.servers.contract import ServerError
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 
 _ROOT = Path(__file__).resolve().parents[2]
 _EXCEPT_RESULTS = (":!benchmarks/RESULTS.md", ":!benchmarks/*.svg")

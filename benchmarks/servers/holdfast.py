@@ -25,7 +25,7 @@ from holdfast.benchmarks.wire.http2 import Http2Connection
 from holdfast.benchmarks.wire.tls import context
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalClusterError
+from holdfast.client.local.node import LocalClusterError
 from holdfast.client.results import LogicalResponse
 
 _ELECTED_S = 30.0

@@ -17,7 +17,7 @@ from holdfast.benchmarks.servers.network import Network
 from holdfast.benchmarks.servers.plugin import install_plugin
 from holdfast.benchmarks.servers.vault_http import VaultHttp
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 _COMMAND = "vault"
 _START_S = 60.0

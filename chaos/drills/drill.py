@@ -23,7 +23,7 @@ from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.world import World
 from holdfast.client import Client, errors
 from holdfast.client.operator_results import PeerList, SealStatus
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 
 # The drill observes its cluster through the nodes' status and an application that keeps reading and writing.
 

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Sequence
 
 from holdfast.chaos.hosts.contract import HostError
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 
 
 class HelperProcess:

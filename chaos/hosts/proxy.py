@@ -18,7 +18,7 @@ from holdfast.chaos.hosts.contract import Capability, Endpoint, HostError, LinkS
 from holdfast.chaos.hosts.helper_process import HelperProcess
 from holdfast.chaos.hosts.relay import Message
 from holdfast.chaos.hosts.tools import machine_capabilities
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 
 class ProxyHost:

@@ -16,7 +16,7 @@ from holdfast.chaos.hosts.contract import Capability, Link
 from holdfast.chaos.nemesis.contract import FaultError, Injection, fault
 from holdfast.chaos.world import World
 from holdfast.client import errors
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 
 MACHINE = "laptop"
 """The machine's name in links and in the history."""

@@ -29,7 +29,7 @@ from holdfast.chaos.hosts.contract import Capability
 from holdfast.chaos.nemesis.contract import Fault, FaultError, Injection, format_argument
 from holdfast.chaos.nemesis.targets import Target, resolve
 from holdfast.chaos.world import AUDIT_FILES, World
-from holdfast.client.local_node import daemon_command, free_ports
+from holdfast.client.local.node import daemon_command, free_ports
 
 Mode = Literal["serving", "hanging", "failing", "gone"]
 """hanging: accepts requests and never responds. failing: returns 503. gone: the port is closed."""

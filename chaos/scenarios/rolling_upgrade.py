@@ -28,7 +28,7 @@ from holdfast.chaos.workload.audit import Audited
 from holdfast.chaos.workload.registers import Registers
 from holdfast.chaos.workload.tokens import Tokens
 from holdfast.chaos.world import World
-from holdfast.client.local_node import daemon_command
+from holdfast.client.local.node import daemon_command
 
 # An in-place upgrade: nodes start on the older installation and are restarted one by one on the current one.
 

@@ -21,9 +21,9 @@ from holdfast.client.cli.completion import completers
 from holdfast.client.cli.kv.paths import SecretLocation, locate
 from holdfast.client.config import ClientConfig
 from holdfast.client.local_errors import LocalError
-from holdfast.client.parent_watch import WatcherGone, kill_on_exit
 from holdfast.client.renewal import RENEW_AT, keep_token
 from holdfast.client.system import programs, require_unix, signals
+from holdfast.client.system.parent_watch import WatcherGone, kill_on_exit
 from holdfast.common import json_codec
 from holdfast.common.clock import elapsed_s
 from holdfast.common.systemd import NOTIFY_SOCKET, ServiceManager

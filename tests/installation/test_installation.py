@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from support.prerequisites import require
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 ROOT = Path(__file__).resolve().parents[2]

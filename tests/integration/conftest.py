@@ -31,8 +31,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="package", autouse=True)
 def _forked_nodes() -> Iterator[None]:
     with ForkServer() as server, pytest.MonkeyPatch.context() as patch:
-        patch.setattr("holdfast.client.local_node._spawn", server.spawn)
-        patch.setattr("holdfast.client.local._run_daemon", server.run)
+        patch.setattr("holdfast.client.local.node._spawn", server.spawn)
+        patch.setattr("holdfast.client.local.cluster._run_daemon", server.run)
         yield
 
 

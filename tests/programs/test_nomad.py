@@ -13,7 +13,7 @@ from support.prerequisites import require
 from support.programs.workstation import SOURCES, Workstation
 from support.running import eventually, eventually_passes
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 CLOUD_FINGERPRINTS = "env_aws,env_azure,env_digitalocean,env_gce"
 

@@ -20,7 +20,7 @@ import yaml
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from soak.node import USAGE_FILE_VARIABLE
 from soak.verdict import TOLERANCES, trend
 from soak.workload import TIMEOUT_S, RequestFailed, Workload

@@ -24,7 +24,7 @@ from support.relay import RecordingRelay
 from support.running import Running, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.replication import change, finish_copy, finish_promotion, operation_token
 from holdfast.server.certificates.pki import issue_node
 

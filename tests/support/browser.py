@@ -12,7 +12,7 @@ from playwright.sync_api import ConsoleMessage, Page, Request, expect
 from support.prerequisites import require
 from support.running import DEADLINE_S, Running
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 SCREENSHOTS_VARIABLE = "UI_SCREENSHOTS"
 """Names a folder. If it is set, `Ui.check` saves each screen there in both themes and at phone width."""

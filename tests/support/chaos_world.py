@@ -14,7 +14,7 @@ from holdfast.chaos.hosts.contract import Capability, Endpoint, LinkState
 from holdfast.chaos.hosts.links import Links
 from holdfast.chaos.nemesis.processes import caught_up
 from holdfast.chaos.world import World
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 
 class Loopback:

@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from google.cloud.kms_v1 import types
 
-from holdfast.client.local_node import LOOPBACK
+from holdfast.client.local.node import LOOPBACK
 from holdfast.server.certificates.pki import create_ca, issue_node
 
 SERVICE = "google.cloud.kms.v1.KeyManagementService"

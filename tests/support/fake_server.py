@@ -22,7 +22,7 @@ from google.protobuf import any_pb2
 from google.protobuf.timestamp_pb2 import Timestamp
 from google.rpc import error_details_pb2, status_pb2  # type: ignore[import-untyped]
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.proto import errors
 from holdfast.proto.errors import HoldfastError
 from holdfast.proto.v1 import autopilot_pb2, kv_pb2, logical_pb2, raft_pb2, replica_pb2, sys_pb2

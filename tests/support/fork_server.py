@@ -27,7 +27,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from holdfast.audit_devices.common import options as audit_options
-from holdfast.client import local_node
+from holdfast.client.local import node as local_node
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.raft.messages import SnapshotChunk
 from holdfast.cluster.raft.snapshot_receiver import SnapshotReceiver

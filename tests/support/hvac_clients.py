@@ -7,7 +7,7 @@ import hvac
 import requests
 from support.running import Running
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 
 class Once(requests.auth.AuthBase):

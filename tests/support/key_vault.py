@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from holdfast.client.local_node import LOOPBACK
+from holdfast.client.local.node import LOOPBACK
 from holdfast.server.certificates.pki import create_ca, issue_node
 
 TOKEN = "token-of-amy"

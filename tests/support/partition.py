@@ -10,7 +10,7 @@ import yaml
 from support.running import Running, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LOOPBACK, LocalNode
+from holdfast.client.local.node import LOOPBACK, LocalNode
 
 
 class CuttableRelay:

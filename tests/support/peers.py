@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 import uvloop
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.cluster.peer.network import PeerNetwork
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.tls import Kind, PeerTls

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from support.running import Running
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 PAGES = Path(__file__).resolve().parents[2] / "docs/operations"
 

@@ -17,7 +17,7 @@ from support import modes
 
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.operator_results import SealStatus
 
 DEADLINE_S = 60.0

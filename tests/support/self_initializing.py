@@ -11,7 +11,7 @@ import pysequoia
 import pytest
 import yaml
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.worker import call_provider

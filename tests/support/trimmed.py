@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from support.running import Running, configure, eventually
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 LOG_TAIL = 100
 WRITERS = 8

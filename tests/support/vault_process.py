@@ -8,7 +8,7 @@ from pathlib import Path
 from support.running import Running
 from support.servers.vault_server import vault_command
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 
 @contextlib.contextmanager

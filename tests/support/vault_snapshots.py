@@ -15,7 +15,7 @@ import requests
 from support.running import Running, eventually
 from support.servers.vault_server import kill_with_plugins, vault_command
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 _TIDY_PERIOD_S = 60
 _TIDY_MARGIN_S = 4

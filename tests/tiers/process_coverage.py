@@ -12,7 +12,7 @@ from typing import Any
 
 from support.offline.coverage_on_kill import SAVE_AND_DIE
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 _SAVE_TIMEOUT_S = 30
 

@@ -54,8 +54,8 @@ def browser() -> Iterator[BrowserContext]:
 def running(browser: BrowserContext) -> Iterator[Running]:
     """The cluster. It depends on the browser so that it does not start if the tests are skipped."""
     with ForkServer() as server, pytest.MonkeyPatch.context() as patch:
-        patch.setattr("holdfast.client.local_node._spawn", server.spawn)
-        patch.setattr("holdfast.client.local._run_daemon", server.run)
+        patch.setattr("holdfast.client.local.node._spawn", server.spawn)
+        patch.setattr("holdfast.client.local.cluster._run_daemon", server.run)
         with running_cluster(prepare=lambda cluster: extend_election_timeouts(cluster.nodes)) as cluster:
             yield cluster
 

@@ -12,7 +12,7 @@ from support.running import Running, eventually, running_cluster
 from support.servers.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 
 def kept(held: CertificateWithKey, folder: Path) -> dict[str, str]:

@@ -17,8 +17,8 @@ from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import AsyncClient, Client, ClientConfig
 from holdfast.client.local import LocalCluster
+from holdfast.client.local.node import LOOPBACK, free_ports
 from holdfast.client.local_errors import TlsFailed
-from holdfast.client.local_node import LOOPBACK, free_ports
 from holdfast.client.results import KvEventKind
 from holdfast.proto.errors import InvalidArgument, NotFound, Unauthenticated, Unavailable
 

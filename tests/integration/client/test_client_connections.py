@@ -25,7 +25,7 @@ from holdfast.client import AsyncClient, Client, ClientConfig, errors
 from holdfast.client.agent.proxy.messages import Request
 from holdfast.client.agent.proxy.nodes import Nodes
 from holdfast.client.cli.tls_skip_verify import trust_presented_certificate
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.transport import dialer
 from holdfast.client.transport.http_tls import tls_context

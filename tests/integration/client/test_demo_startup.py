@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.client import local
 from holdfast.client.demo import Demo, new_cluster
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalClusterError
+from holdfast.client.local import cluster as local
+from holdfast.client.local.node import LocalClusterError
 
 
 class StalledClock:

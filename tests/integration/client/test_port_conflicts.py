@@ -7,7 +7,7 @@ import pytest
 
 from holdfast.client.demo import new_cluster
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LOOPBACK, PortTaken, free_ports
+from holdfast.client.local.node import LOOPBACK, PortTaken, free_ports
 
 
 @pytest.mark.parametrize("which", [0, 5])

@@ -13,7 +13,7 @@ from support.running import Running, configure, eventually, running_cluster
 from support.vault_snapshots import Api
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.operator_results import HealthState
 from holdfast.proto.errors import Unavailable
 

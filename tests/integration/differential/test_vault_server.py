@@ -3,7 +3,7 @@
 import pytest
 from support.servers.vault_server import vault_server
 
-from holdfast.client import local_node
+from holdfast.client.local import node as local_node
 
 
 @pytest.mark.exhaustive

@@ -10,7 +10,7 @@ from support.released import install
 from support.running import Running, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.vault_mode(False)]
 

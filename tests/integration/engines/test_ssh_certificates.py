@@ -13,7 +13,7 @@ import pytest
 from support.core_node import CoreNode
 from support.prerequisites import require
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.engines.ssh import SshEngine
 
 ME = getpass.getuser()

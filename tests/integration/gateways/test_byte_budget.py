@@ -19,7 +19,7 @@ import pytest
 import yaml
 from support.running import Running, configured, eventually, running_cluster
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.core.watch import WATCHED_MAX
 from holdfast.gateways.common.limits import BATCH_GET_MAX, RECEIVED_BYTES_MAX, UNTAKEN_BYTES_MAX
 from holdfast.gateways.grpc.frames import frame

@@ -20,7 +20,7 @@ from support.running import Running, eventually, running_cluster
 from support.websocket_client import open_websocket
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 from holdfast.proto.v1 import kv_pb2
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("haproxy", "nginx", "openssl")]

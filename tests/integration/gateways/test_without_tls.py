@@ -15,9 +15,10 @@ import requests
 from support.fork_server import PATIENT_ENVIRONMENT
 from support.running import eventually
 
-from holdfast.client import Client, ClientConfig, local_node
-from holdfast.client.local_node import daemon_command, free_ports
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client import Client, ClientConfig
+from holdfast.client.local import node as local_node
+from holdfast.client.local.node import daemon_command, free_ports
+from holdfast.client.system.parent_watch import kill_on_exit
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.join import join_token

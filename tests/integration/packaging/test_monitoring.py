@@ -19,7 +19,7 @@ from support.checkout import ROOT
 from support.prerequisites import require
 from support.running import Running, configured, eventually, running_cluster
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import Overloaded
 
 MONITORING = ROOT / "packaging/monitoring"

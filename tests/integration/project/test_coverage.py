@@ -17,7 +17,7 @@ from support.running import configured, running_cluster
 
 def test_node(monkeypatch):
     with ForkServer() as server:
-        monkeypatch.setattr("holdfast.client.local_node._spawn", server.spawn)
+        monkeypatch.setattr("holdfast.client.local.node._spawn", server.spawn)
         with running_cluster(1, configured(workers=1)) as running:
             assert running.cluster.nodes[0].worker_pids
 

@@ -11,7 +11,7 @@ import pytest
 from cryptography import x509
 from support.running import Running, eventually, running_cluster
 
-from holdfast.client.local_node import daemon_command
+from holdfast.client.local.node import daemon_command
 
 
 @pytest.fixture

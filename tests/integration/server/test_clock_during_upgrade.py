@@ -13,7 +13,7 @@ from holdfast.chaos.nemesis.clocks import SOURCE, WallClock
 from holdfast.chaos.nemesis.preload import compile_shim, preload
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 AHEAD = timedelta(days=10)
 

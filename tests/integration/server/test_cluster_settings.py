@@ -13,7 +13,7 @@ from support.released import install
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.server.diagnose.report import diagnose
 
 pytestmark = pytest.mark.slow

@@ -13,7 +13,7 @@ import requests
 from support.running import eventually
 
 from holdfast.client import Client, ClientConfig
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 
 
 @contextmanager

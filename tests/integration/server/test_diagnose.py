@@ -7,7 +7,7 @@ import sys
 from support.command import Holdfast
 from support.running import Running, eventually, eventually_passes, own_cluster
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 running = own_cluster(3)
 

@@ -10,7 +10,7 @@ from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.client.migration.snapshot.importer import check_cluster
 from holdfast.storage.feature_level import NEWEST_LEVEL
 

@@ -8,7 +8,7 @@ from support.administrator import administrator, expire_login, log_in
 from support.runbooks import Terminal, block
 from support.running import eventually, running_cluster
 
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 
 pytestmark = pytest.mark.exhaustive
 

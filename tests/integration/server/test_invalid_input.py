@@ -22,7 +22,7 @@ from support.running import Running, eventually, eventually_passes, running_clus
 
 from holdfast.client import TlsFailed, errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import daemon_command
+from holdfast.client.local.node import daemon_command
 from holdfast.proto.v1 import kv_pb2, kv_pb2_grpc
 
 NOT_A_MEMBER = b"\x00\x00\x00\x01\x01"

@@ -13,7 +13,7 @@ from support.running import Running, configure, eventually, own_cluster, remove_
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.server.certificates import pki
 from holdfast.server.join import join_token
 from holdfast.server.join.join_token import JoinToken

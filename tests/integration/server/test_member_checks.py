@@ -15,7 +15,7 @@ import pytest
 import yaml
 from support.running import Running, configure, configured, eventually, running_cluster
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.server.certificates import pki
 from holdfast.server.diagnose.report import diagnose
 

@@ -23,7 +23,7 @@ from grpc_status import rpc_status
 from support.running import started_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode, daemon_command, free_ports
+from holdfast.client.local.node import LocalNode, daemon_command, free_ports
 from holdfast.proto.v1 import kv_pb2, kv_pb2_grpc, sys_pb2, sys_pb2_grpc
 
 DEADLINE_S = 60.0

@@ -16,7 +16,7 @@ from support.prerequisites import ROOT
 from support.running import Running, assert_nothing_lost, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.replication import operation_token
 from holdfast.cluster.peer.tls import Kind
 from holdfast.server.certificates import pki

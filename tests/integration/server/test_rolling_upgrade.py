@@ -11,7 +11,7 @@ from support.released import RELEASES, install
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.storage.feature_level import NEWEST_LEVEL
 
 PERFORMANCE = "sys/replication/performance"

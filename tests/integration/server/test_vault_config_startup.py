@@ -7,7 +7,7 @@ from support.running import eventually, running_cluster
 from support.transit_server import transit_server
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import daemon_command
+from holdfast.client.local.node import daemon_command
 
 
 def test_node_starts_from_vault_config_and_auto_unseals(tmp_path: Path) -> None:

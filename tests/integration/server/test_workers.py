@@ -20,7 +20,7 @@ from support.command import Holdfast
 from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.core.background.worker_pool import WORKER_NICE
 from holdfast.server.certificates.pki import renew_node
 

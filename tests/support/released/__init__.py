@@ -10,7 +10,7 @@ from pathlib import Path
 
 from support import no_clouds
 
-from holdfast.client.local_node import LocalNode, daemon_command
+from holdfast.client.local.node import LocalNode, daemon_command
 
 RELEASED = Path(__file__).parents[2] / "released"
 RELEASES = {

@@ -10,7 +10,7 @@ from pathlib import Path
 from support.prerequisites import require
 from support.running import eventually
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 TOKEN = "7f1c2a4e-0000-4000-8000-000000000001"
 

@@ -10,7 +10,7 @@ from typing import Any
 from support.partition import CuttableRelay
 from support.servers.moto_server import moto_server
 
-from holdfast.client.local_node import LOOPBACK
+from holdfast.client.local.node import LOOPBACK
 
 
 @dataclass

@@ -14,7 +14,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 ENVIRONMENT = {
     "AWS_ACCESS_KEY_ID": "AKIDEXAMPLE",

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from support.prerequisites import require
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 
 _CONFIGURATION = """
 global(workDirectory="{folder}" maxMessageSize="256k")

@@ -16,7 +16,7 @@ import hvac
 import requests
 from support.prerequisites import require
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 TOKEN = "root-of-the-source"
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from holdfast.chaos.hosts.contract import Link, LinkState
 from holdfast.chaos.hosts.proxy import ProxyHost
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 
 @contextlib.contextmanager

@@ -7,11 +7,11 @@ import subprocess
 import sys
 import threading
 
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 
 PARENT = """
 import subprocess, sys, threading, time
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 def start():  # from a thread that ends: what it started must not end with it
     child = subprocess.Popen([sys.executable, "-I", "-S", "-c", "import time; time.sleep(300)"])
     kill_on_exit(child.pid)
@@ -49,7 +49,7 @@ def test_children_exit_when_parent_gets_sigkill() -> None:
 
 CROWD = """
 import subprocess, sys, threading, time
-from holdfast.client.parent_watch import kill_on_exit
+from holdfast.client.system.parent_watch import kill_on_exit
 sys.setswitchinterval(1e-6)
 together = threading.Barrier(8)
 children = []

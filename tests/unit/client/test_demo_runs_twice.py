@@ -8,7 +8,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from holdfast.client import demo, local, local_node
+from holdfast.client import demo
+from holdfast.client.local import cluster as local
+from holdfast.client.local import node as local_node
 
 
 def test_running_demo_is_not_started_twice(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -4,8 +4,8 @@ import socket
 
 import pytest
 
-from holdfast.client import local_node
-from holdfast.client.local_node import LOOPBACK, LocalClusterError, free_ports
+from holdfast.client.local import node as local_node
+from holdfast.client.local.node import LOOPBACK, LocalClusterError, free_ports
 
 
 def test_a_port_is_not_returned_again_before_its_caller_has_bound_it():

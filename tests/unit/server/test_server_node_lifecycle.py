@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import StorageFailed
 from holdfast.server import lifecycle
 from holdfast.server.certificates.pki import create_ca, issue_node

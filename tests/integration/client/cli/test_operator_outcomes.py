@@ -17,7 +17,7 @@ from support.vault_snapshots import Api
 
 from holdfast.client import replication
 from holdfast.client.local import LocalCluster, free_ports
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.server.snapshots.loaded import LoadedFile
 
 running = own_cluster(1)

@@ -20,7 +20,7 @@ from support.running import Running, eventually, running_cluster
 from support.servers.postgres import CREATION, Postgres, postgres
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("haproxy", "vault", "initdb")]
 

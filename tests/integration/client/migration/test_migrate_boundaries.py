@@ -19,7 +19,7 @@ from support.fork_server import extend_election_timeouts
 from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, raft_vault
 
-from holdfast.client.local_node import LOOPBACK, free_ports
+from holdfast.client.local.node import LOOPBACK, free_ports
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX, DISPLAY_NAME_BYTES_MAX
 
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ import shutil
 
 from support.running import Running, eventually, own_cluster, remove_peer
 
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.client.operator_results import ReplicaState
 from holdfast.storage.rocksdb import RocksStore
 

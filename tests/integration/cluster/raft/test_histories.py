@@ -22,7 +22,7 @@ from support.running import (
 from support.trimmed import events, last_index, write_until_trimmed
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.server.diagnose.cluster import judge_seal
 from holdfast.server.diagnose.node_status import ask
 

@@ -11,7 +11,7 @@ import pytest
 import yaml
 from support.running import Running, eventually, running_cluster
 
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 
 CLUSTER = "local"
 

@@ -5,7 +5,7 @@ from support.fork_server import snapshots_incomplete
 from support.running import Running, assert_nothing_lost, eventually, own_cluster
 from support.trimmed import away_until_trimmed, events, prepare, with_small_tail
 
-from holdfast.client.local_node import LocalNode, free_ports
+from holdfast.client.local.node import LocalNode, free_ports
 
 WRITES = 800
 """Several times the number of log entries that the nodes retain."""

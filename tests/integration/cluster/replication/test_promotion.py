@@ -8,7 +8,7 @@ from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.client.replication import DR, operation_token
 
 pytestmark = pytest.mark.slow

@@ -11,7 +11,7 @@ from support.running import Running, Writer, assert_nothing_lost, eventually, ow
 
 from holdfast.client import errors
 from holdfast.client.key_results import NewShares
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 WRITERS = 3
 SECRETS = 150

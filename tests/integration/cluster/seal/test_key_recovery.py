@@ -9,7 +9,7 @@ from support.command import Holdfast
 from support.running import Running, assert_nothing_lost, configured, eventually, running_cluster
 
 from holdfast.client import errors
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 PROVIDERS = ("old", "new")
 

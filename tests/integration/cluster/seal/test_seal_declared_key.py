@@ -12,7 +12,7 @@ from support.released import install
 from support.running import await_serving, configure, configured, eventually, running_cluster, write_probe_secret
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.upgrade.corrections.seals import find_differing_seals
 from holdfast.client.upgrade.survey import Survey
 from holdfast.server.upgrade.node import review_node

@@ -8,7 +8,7 @@ import pytest
 from support.process_memory import find
 from support.running import Running, configured, eventually, own_cluster, running_cluster
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal import shamir, shares
 from holdfast.cluster.seal.records import KEYRING_KEY, SEAL_KEY, decode_config

@@ -25,7 +25,7 @@ from support.running import (
 )
 
 from holdfast.client import errors
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 GRACE_S = 6
 """A busy machine can stall a majority of the nodes for over two seconds."""

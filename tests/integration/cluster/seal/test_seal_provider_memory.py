@@ -10,7 +10,7 @@ import pytest
 from support.process_memory import find
 from support.running import Running, configure, eventually, running_cluster
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine
 from holdfast.cluster.seal.providers import envelope, records
 from holdfast.storage.rocksdb import RocksStore

@@ -25,7 +25,7 @@ from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 from support.transit_server import TransitServer, transit_server
 
 from holdfast.client import errors
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 
 @pytest.fixture(autouse=True)

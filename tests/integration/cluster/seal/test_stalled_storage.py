@@ -15,7 +15,7 @@ from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
 from holdfast.chaos.nemesis.preload import compile_shim, preload
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 STALL_MS = 600_000
 HTTP_PATHS = ("secret/data/kept", "sys/health?standbyok=true")

@@ -10,7 +10,7 @@ from support.fork_server import extend_election_timeouts
 from support.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import Client, LocalError, errors
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.snapshots import RestoredState
 from holdfast.proto.v1.snapshot_pb2 import RestoreOptions
 

@@ -13,7 +13,7 @@ from support.running import Running, eventually
 from holdfast.client import LocalError
 from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.client.snapshot_files import inspect
 from holdfast.proto.errors import Unavailable
 

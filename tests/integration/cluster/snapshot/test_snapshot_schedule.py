@@ -13,7 +13,7 @@ from support.command import Holdfast
 from support.running import configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.client.snapshot_files import inspect
 
 pytestmark = pytest.mark.slow

@@ -20,7 +20,7 @@ from support.response_dropping_relay import ResponseDroppingRelay
 from support.running import DEADLINE_S, Running, eventually, running_cluster
 from support.servers.postgres import ADMIN, PASSWORD, Postgres, postgres
 
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 pytestmark = pytest.mark.slow
 

@@ -24,7 +24,7 @@ from support.websocket_client import open_websocket
 from holdfast.client import CachedKv
 from holdfast.client.cache.entries import Key
 from holdfast.client.local import LocalCluster, free_ports
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 from holdfast.proto.errors import HoldfastError
 
 pytestmark = pytest.mark.slow

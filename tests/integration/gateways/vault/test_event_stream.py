@@ -21,7 +21,7 @@ from support.websocket_client import WebSocketClient, open_websocket
 from websockets.frames import Opcode
 
 from holdfast.client.local import LocalCluster, free_ports
-from holdfast.client.local_node import LocalNode
+from holdfast.client.local.node import LocalNode
 
 pytestmark = pytest.mark.slow
 

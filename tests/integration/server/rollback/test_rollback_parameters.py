@@ -14,7 +14,7 @@ from support.rollbacks import SavedCluster
 from support.running import running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
-from holdfast.client.local_node import LOOPBACK
+from holdfast.client.local.node import LOOPBACK
 from holdfast.server.rollback.report import Report
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

@@ -31,8 +31,8 @@ from holdfast.client.agent.proxy.proxy import Proxy
 from holdfast.client.agent.proxy.server import Listener
 from holdfast.client.agent.proxy.settings import AutoAuthTokenMode, ListenerSettings, ProxySettings, ServerTls
 from holdfast.client.config import ClientConfig
+from holdfast.client.local.node import free_ports
 from holdfast.client.local_errors import LocalError
-from holdfast.client.local_node import free_ports
 from holdfast.common.clock import elapsed_s
 
 JSON = (("Content-Type", "application/json"),)

@@ -14,7 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from support.peers import PATIENCE_S, patient
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Operation, Request

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from moto.server import ThreadedMotoServer
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import Unavailable
 from holdfast.server.snapshots.s3 import S3Target
 from holdfast.server.snapshots.snapshot_config import S3Settings

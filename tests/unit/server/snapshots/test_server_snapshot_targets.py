@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from moto.server import ThreadedMotoServer
 from support.snapshot_files import metadata_of
 
-from holdfast.client.local_node import free_ports
+from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import Unavailable
 from holdfast.server.snapshots.s3 import S3Target
 from holdfast.server.snapshots.snapshot_config import S3Settings, SnapshotSettings, problems, resolve_paths

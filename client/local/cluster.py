@@ -22,7 +22,7 @@ from typing import Any, TypeVar
 import yaml
 
 from holdfast.client import Client, ClientConfig, errors
-from holdfast.client.local_node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
+from holdfast.client.local.node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
 from holdfast.client.operator_results import InitResult
 from holdfast.client.system import signals
 from holdfast.common.tls import client_context
