@@ -34,6 +34,7 @@ from holdfast.cluster.snapshot.copies import reason_for_sealing
 from holdfast.core.assembly import Guards, Plugins
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.background.suspension import SuspensionDetector
+from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.core import Core
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.router import SystemMount
@@ -41,7 +42,6 @@ from holdfast.core.outbound.resources import resources
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.request import Request, Response
 from holdfast.core.restore.records import Declarations

@@ -21,9 +21,9 @@ from holdfast.core.background.periodic import PeriodicWork, RunSubrequest
 from holdfast.core.background.usage import UsageSurvey
 from holdfast.core.binary.backends import Backends
 from holdfast.core.binary.engine import BinaryEngine
+from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.leases.other_clusters import may_have_leases
-from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication

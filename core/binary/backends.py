@@ -16,6 +16,10 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.common import json_codec
 from holdfast.core.background.mount_index import MountIndex, Tables
 from holdfast.core.binary.callbacks import Callbacks
+from holdfast.core.binary.host.connection import Connection
+from holdfast.core.binary.host.permit import current_permit
+from holdfast.core.binary.host.plugin_host import PluginHost
+from holdfast.core.binary.host.rpc import RpcError
 from holdfast.core.binary.location import Location
 from holdfast.core.binary.storage import PluginStorage
 from holdfast.core.binary.system_view import SystemView
@@ -31,10 +35,6 @@ from holdfast.core.mounts.table import (
     mount_table,
 )
 from holdfast.core.plugin import records
-from holdfast.core.plugin.binary.connection import Connection
-from holdfast.core.plugin.binary.host import PluginHost
-from holdfast.core.plugin.binary.permit import current_permit
-from holdfast.core.plugin.binary.rpc import RpcError
 from holdfast.core.plugin.times import LONGEST_TTL_S
 from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.proto.v1 import plugin_backend_pb2 as pb

@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from holdfast.common import json_codec
+from holdfast.core.binary.host.permit import permitting_revocations
 from holdfast.core.drill import check_not_drill
 from holdfast.core.imports.manifest import stored_manifest
 from holdfast.core.imports.state import import_state
@@ -23,7 +24,6 @@ from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
-from holdfast.core.plugin.binary.permit import permitting_revocations
 from holdfast.core.plugin.hooks import Hooks
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.times import rfc3339

@@ -10,13 +10,13 @@ from typing import TypeVar
 
 from holdfast.common import json_codec
 from holdfast.core.background import deferred_writes
+from holdfast.core.binary.host.permit import current_permit
 from holdfast.core.imports.state import check_activated
 from holdfast.core.leases.entries import LeaseEntry
 from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import NewLease, StorageView
-from holdfast.core.plugin.binary.permit import current_permit
 from holdfast.core.plugin.context import Compute, inline
 from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.hooks import NO_HOOKS, Hooks

@@ -10,6 +10,9 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any
 
+from holdfast.core.binary.host import catalog
+from holdfast.core.binary.host.catalog import Entry
+from holdfast.core.binary.host.process import Settings, find_problem
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import (
@@ -23,9 +26,6 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.binary import catalog
-from holdfast.core.plugin.binary.catalog import Entry
-from holdfast.core.plugin.binary.process import Settings, find_problem
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied

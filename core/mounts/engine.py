@@ -16,6 +16,7 @@ import msgspec
 
 import holdfast
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX
+from holdfast.core.binary.host.catalog import canonical_version, is_version
 from holdfast.core.leases.unmounting import Unmounter
 from holdfast.core.mounts import tuning as mount_tuning
 from holdfast.core.mounts.aliases import ALIASES, translate_kv_alias, vault_options
@@ -58,7 +59,6 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.binary.catalog import canonical_version, is_version
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options

@@ -11,13 +11,13 @@ from functools import partial
 from http import HTTPStatus
 from uuid import UUID
 
+from holdfast.core.binary.host import catalog
 from holdfast.core.binary.starting import start_reloaded
 from holdfast.core.mounts.built_in import BUILT_IN
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, mount_table
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
-from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction

@@ -13,9 +13,9 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from holdfast.common import insecure
+from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.outbound.caller import current_caller, in_lane
 from holdfast.core.outbound.resources import resources
-from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames

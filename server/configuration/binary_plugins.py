@@ -14,9 +14,9 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.plugin.binary import catalog
-from holdfast.core.plugin.binary.catalog import Entry
-from holdfast.core.plugin.binary.process import Settings
+from holdfast.core.binary.host import catalog
+from holdfast.core.binary.host.catalog import Entry
+from holdfast.core.binary.host.process import Settings
 from holdfast.server.config import ConfigError, NodeConfig
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction

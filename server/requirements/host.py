@@ -9,7 +9,7 @@ from collections.abc import Sequence
 import msgspec
 
 from holdfast.cluster.hsm.processes import Hsm
-from holdfast.core.plugin.binary.process import Settings, find_problem
+from holdfast.core.binary.host.process import Settings, find_problem
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.needs import HsmKey, Library, Need, PluginFile, PythonPlugin
 from holdfast.proto.errors import HoldfastError

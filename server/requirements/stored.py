@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
+from holdfast.core.binary.host import catalog
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.hooks import resolve_hooks
 from holdfast.core.plugin.inventory import NO_INVENTORY, StoredObjects

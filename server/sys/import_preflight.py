@@ -16,6 +16,10 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.common import insecure, json_codec
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.table import Device, new_device
+from holdfast.core.binary.host import catalog
+from holdfast.core.binary.host.connection import START_S
+from holdfast.core.binary.host.handshake import check_handshake
+from holdfast.core.binary.host.process import Settings
 from holdfast.core.drill import check_not_drill
 from holdfast.core.imports.engine import find_content
 from holdfast.core.imports.state import Phase, import_state
@@ -24,10 +28,6 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import HandlerContext, Object, Operation, PathSpec, Response, Text, Texts
-from holdfast.core.plugin.binary import catalog
-from holdfast.core.plugin.binary.connection import START_S
-from holdfast.core.plugin.binary.handshake import check_handshake
-from holdfast.core.plugin.binary.process import Settings
 from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.fields import parse

@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from holdfast.core.binary.host import catalog
 from holdfast.core.identity import fields
 from holdfast.core.identity.context import identity_prefix
 from holdfast.core.identity.directory import Directory, new_id
@@ -16,7 +17,6 @@ from holdfast.core.identity.mfa.settings import EffectiveMfaSettings, Enforcemen
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import BINARY_TYPE, mount_table
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Texts
-from holdfast.core.plugin.binary import catalog
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, ENTITY_ID, GROUP_ID, MFA_METHOD, Reference
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.storage.transaction import Transaction

@@ -16,9 +16,9 @@ from typing import Any
 import structlog
 
 from holdfast.common.insecure import Risk
+from holdfast.core.binary.host import catalog
+from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.plugin import Field
-from holdfast.core.plugin.binary import catalog
-from holdfast.core.plugin.binary.host import PluginHost
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone
 from holdfast.engines.database.binary import details

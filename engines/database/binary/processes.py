@@ -18,9 +18,9 @@ import grpc
 import msgspec
 from google.protobuf.message import DecodeError
 
-from holdfast.core.plugin.binary.connection import Connection
-from holdfast.core.plugin.binary.host import PluginHost
-from holdfast.core.plugin.binary.rpc import RpcError
+from holdfast.core.binary.host.connection import Connection
+from holdfast.core.binary.host.plugin_host import PluginHost
+from holdfast.core.binary.host.rpc import RpcError
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone
 from holdfast.engines.database.binary import details
 from holdfast.engines.database.records import Config

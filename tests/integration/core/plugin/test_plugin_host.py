@@ -14,9 +14,10 @@ import structlog
 from support import plugins
 from support.prerequisites import require
 
-from holdfast.core.plugin.binary import catalog, connection, host, process
-from holdfast.core.plugin.binary.catalog import Entry
-from holdfast.core.plugin.binary.host import PluginHost, Settings
+from holdfast.core.binary.host import catalog, connection, process
+from holdfast.core.binary.host import plugin_host as host
+from holdfast.core.binary.host.catalog import Entry
+from holdfast.core.binary.host.plugin_host import PluginHost, Settings
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotLeader, Unavailable
 
 

@@ -9,7 +9,7 @@ from urllib.parse import quote, unquote
 import structlog
 from grpc import StatusCode
 
-from holdfast.core.plugin.binary.framing import (
+from holdfast.core.binary.host.framing import (
     INT31_MAX,
     RECEIVED_BYTES_MAX,
     STREAMS_MAX,
@@ -30,7 +30,7 @@ _CODES = {b"%d" % code.value[0]: code for code in StatusCode}
 Handler = Callable[[str, bytes], Awaitable[bytes]]
 """Takes a method's path and its encoded argument, and returns the encoded result. Raises RpcError."""
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.core.plugin.binary.rpc")
 
 
 class RpcError(Exception):

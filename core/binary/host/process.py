@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
-from holdfast.core.plugin.binary.catalog import Entry, is_name
+from holdfast.core.binary.host.catalog import Entry, is_name
 from holdfast.proto.errors import FailedPrecondition
 
 NO_DIRECTORY = "this node runs no binary plug-ins: set plugin_directory in the configuration of every node"

@@ -6,9 +6,9 @@ import asyncio
 
 from msgspec.structs import replace
 
-from holdfast.core.plugin.binary.catalog import Entry
-from holdfast.core.plugin.binary.connection import Connection
-from holdfast.core.plugin.binary.process import NO_DIRECTORY, Executable, Settings
+from holdfast.core.binary.host.catalog import Entry
+from holdfast.core.binary.host.connection import Connection
+from holdfast.core.binary.host.process import NO_DIRECTORY, Executable, Settings
 from holdfast.proto.errors import FailedPrecondition
 
 _PROTOCOL_MIN = 5

@@ -13,11 +13,11 @@ from typing import Any, TypeVar, cast
 
 import structlog
 
-from holdfast.core.plugin.binary import catalog
-from holdfast.core.plugin.binary.catalog import Entry
-from holdfast.core.plugin.binary.connection import Connection
-from holdfast.core.plugin.binary.permit import Permit, context_with, current_permit
-from holdfast.core.plugin.binary.process import NO_DIRECTORY, Executable, Settings
+from holdfast.core.binary.host import catalog
+from holdfast.core.binary.host.catalog import Entry
+from holdfast.core.binary.host.connection import Connection
+from holdfast.core.binary.host.permit import Permit, context_with, current_permit
+from holdfast.core.binary.host.process import NO_DIRECTORY, Executable, Settings
 from holdfast.core.plugin.records import decoded
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Overloaded, Unavailable
 
@@ -38,7 +38,7 @@ _RESULTS_S = 0.25
 
 T = TypeVar("T")
 
-log = structlog.stdlib.get_logger(__name__)
+log = structlog.stdlib.get_logger("holdfast.core.plugin.binary.host")
 
 
 @dataclass(eq=False)
