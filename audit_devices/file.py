@@ -37,9 +37,9 @@ from holdfast.audit_devices.common.log_format import LINE_BYTES_MAX, first_entry
 from holdfast.audit_devices.common.rotation_numbers import RotationNumbers
 from holdfast.common.clock import elapsed_s
 from holdfast.core.plugin import Boolean, Duration, Field, Integer, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain, FileLocked, SingleWriter, is_discard
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.helpers.sizes import size
+from holdfast.core.plugin.internal.audit_device import AuditSink, Chain, FileLocked, SingleWriter, is_discard
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 _STDOUT_NAMES = (STDOUT, "/dev/stdout")

@@ -20,8 +20,8 @@ from holdfast.audit_devices.common.options import reload_tls_context, tls_contex
 from holdfast.common import http
 from holdfast.common.proxy import node_proxy
 from holdfast.core.plugin import Field, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 LINE_BYTES_MAX = 16 * 1024 * 1024

@@ -14,8 +14,8 @@ from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destination
 from holdfast.audit_devices.common.options import host_and_port, write_timeout_s
 from holdfast.audit_devices.common.transports import DATAGRAM_BYTES_MAX, Datagrams, Streams
 from holdfast.core.plugin import Field, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
 from holdfast.proto.errors import InvalidArgument
 
 LINE_BYTES_MAX = 16 * 1024 * 1024

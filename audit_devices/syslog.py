@@ -20,8 +20,8 @@ from holdfast.audit_devices.common.destinations import UNRESTRICTED, Destination
 from holdfast.audit_devices.common.options import host_and_port, tls_context, write_timeout_s
 from holdfast.audit_devices.common.transports import Datagrams, Streams
 from holdfast.core.plugin import Field, Text
-from holdfast.core.plugin.audit_device import AuditSink, Chain
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
 from holdfast.proto.errors import InvalidArgument
 
 LOCAL_SOCKET = "unix:///dev/log"

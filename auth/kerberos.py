@@ -54,10 +54,10 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
-from holdfast.core.plugin.needs import LDAP3
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.needs import LDAP3
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.request import RawBody
 from holdfast.proto.errors import InvalidArgument, NotAttempted
 

@@ -44,9 +44,9 @@ from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.kubernetes_pod import read_pod_credentials
 from holdfast.core.plugin.helpers.label_selectors import Selector, matches_selector
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
-from holdfast.core.plugin.probes import Probe
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected, Unavailable
 
 _REJECTED = "the service account token is invalid or expired, or the role does not accept it"

@@ -71,10 +71,10 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.ldap import VAULT_DEFAULTS
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
-from holdfast.core.plugin.needs import LDAP3
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.needs import LDAP3
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, ROTATION_FIELDS, EnginePresentation
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import Deadline, SideEffectContext, Threads
 from holdfast.proto.errors import FailedPrecondition

@@ -44,8 +44,8 @@ from holdfast.core.plugin.declared import Stored, Written, no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import TOKEN_FIELDS, TokenParams, root_risks
-from holdfast.core.plugin.inventory import Inventory
-from holdfast.core.plugin.needs import Library
+from holdfast.core.plugin.internal.inventory import Inventory
+from holdfast.core.plugin.internal.needs import Library
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Unreachable
 
 ATTEMPTS = 2

@@ -41,7 +41,7 @@ from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.pipeline.role import NO_REPLICATION, ClusterRole
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
 from holdfast.core.policy.approvals import approval_mounts
 from holdfast.core.policy.engine import policy_mounts

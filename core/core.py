@@ -52,8 +52,8 @@ from holdfast.core.pipeline.slots import RequestSlots
 from holdfast.core.pipeline.submission import BatchReceiver
 from holdfast.core.pipeline.unique_names import UniqueNames
 from holdfast.core.pipeline.write_path import WritePath, WriteStages
-from holdfast.core.plugin.hooks import hooks_by_type
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.policy.store import StoredPolicies
 from holdfast.core.reads.batch import BatchReader
 from holdfast.core.reads.cache_check import CACHE_ADMISSION, CACHE_CHECK, CacheCheck

@@ -42,7 +42,7 @@ from holdfast.core.outbound.resources import resources
 from holdfast.core.pipeline.contention import RecordQueues
 from holdfast.core.pipeline.node_operations import not_joined
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.plugin.contract import ActionContext
+from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.core.request import Request, Response
 from holdfast.core.restore.records import Declarations
 from holdfast.core.shares.limit import LimitState

@@ -26,8 +26,8 @@ from holdfast.auth.userpass import UserpassMethod
 from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.plugin import Engine, Field, PathSpec
-from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections

@@ -24,7 +24,7 @@ from holdfast.core.binary.engine import BinaryEngine
 from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.leases.expiration_manager import ExpirationManager
 from holdfast.core.leases.other_clusters import may_have_leases
-from holdfast.core.plugin.catalog import Plugin
+from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.server import plugins
 from holdfast.server.replication.node_replication import NodeReplication
 from holdfast.server.telemetry.cluster_gauges import UsageCollector

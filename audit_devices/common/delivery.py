@@ -20,7 +20,7 @@ from typing import Any, Protocol
 import msgspec
 
 from holdfast.common.http import TimedOut
-from holdfast.core.plugin.audit_device import Chain
+from holdfast.core.plugin.internal.audit_device import Chain
 from holdfast.proto.errors import FailedPrecondition
 
 BATCH_MAX = 128

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType, AuditSink, Chain
 
 
 class DiscardingDevice:

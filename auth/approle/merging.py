@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from holdfast.auth.approle.records import Role, SecretId, hashes
-from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
-from holdfast.core.plugin.merging import LOCAL, ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.internal.merging import LOCAL, ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.records import decoded, find
 

@@ -32,9 +32,9 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, Networks, inside
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import Presentation
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound
 
 _SECRET_ID_BYTES_MAX = 512

@@ -49,10 +49,10 @@ from holdfast.core.plugin import (
 )
 from holdfast.core.plugin.diagnostics import Finding, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
-from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.helpers.imported import IMPORTED
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
-from holdfast.core.plugin.needs import BOTOCORE, Need
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.needs import BOTOCORE, Need
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, Format, unmasked
 from holdfast.core.plugin.records import decoded

@@ -18,11 +18,11 @@ import msgspec
 from holdfast.auth.aws.documents import Document
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Redacted, Response, StorageView
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.replicas import lacks_primary
 from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.periodic import Attempt, run_directly
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.replicas import lacks_primary
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import NotFound
 
 SWEPT_AT_ONCE = 500

@@ -32,12 +32,12 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.forms import Policies
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import CREATES_ONLY
 from holdfast.core.plugin.records import find
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 TAG_CHARS_MAX = 255

@@ -41,7 +41,7 @@ from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Stored, Written, p
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.credentials import node_identity
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

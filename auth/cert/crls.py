@@ -57,11 +57,11 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
 from holdfast.core.plugin.bad_records import BadRecord, MissingRecord
 from holdfast.core.plugin.helpers.crypto.x509_loading import is_normalized, load_pem_certificates
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, Rejected
 
 LISTS_MAX = 100

@@ -43,7 +43,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.declared import no_effect, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import EnginePresentation, unmasked
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

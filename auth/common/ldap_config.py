@@ -12,7 +12,7 @@ from holdfast.core.plugin import FeatureLevel, HandlerContext, StorageView
 from holdfast.core.plugin.declared import parameters, response
 from holdfast.core.plugin.diagnostics import Finding, revalidate, risk_findings
 from holdfast.core.plugin.helpers.ldap import updated_endpoint
-from holdfast.core.plugin.inventory import from_response
+from holdfast.core.plugin.internal.inventory import from_response
 from holdfast.proto.errors import InvalidArgument
 
 DIRECTORY = parameters(Directory)

@@ -11,7 +11,7 @@ import msgspec
 from holdfast.auth.common.policy_mappings import Entries, Entry
 from holdfast.auth.common.records import RecordWithWarnings
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, PathSpec, Response, StorageView
-from holdfast.core.plugin.contract import Handler
+from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import InvalidArgument
 

@@ -9,8 +9,8 @@ observed/<path>   in local storage: the revisions that the copy replaces, a line
 from __future__ import annotations
 
 from holdfast.core.plugin import FeatureLevel, StorageView
+from holdfast.core.plugin.internal.replicas import lacks_primary, version_of
 from holdfast.core.plugin.local_storage import local_storage
-from holdfast.core.plugin.replicas import lacks_primary, version_of
 
 _COPIES = "observed"
 

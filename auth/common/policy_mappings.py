@@ -19,9 +19,9 @@ from holdfast.core.plugin import Field, HandlerContext, StorageView, Texts
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Policies
 from holdfast.core.plugin.helpers.token_params import root_risks
+from holdfast.core.plugin.internal.replicas import lacks_primary
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find
-from holdfast.core.plugin.replicas import lacks_primary
 from holdfast.proto.errors import InvalidArgument
 
 POLICIES: Mapping[str, Field] = {"policies": Policies("Policies to attach to tokens.")}

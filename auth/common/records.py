@@ -13,7 +13,7 @@ from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec
 from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.helpers.token_params import token_risks
-from holdfast.core.plugin.labels import label_of
+from holdfast.core.plugin.internal.labels import label_of
 from holdfast.core.plugin.names import PAGING, all_names, names_in
 from holdfast.core.plugin.presentation import Capture, Presentation, Reference
 from holdfast.core.plugin.records import find

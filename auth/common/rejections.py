@@ -15,9 +15,9 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
 )
-from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.token_params import TokenParams
+from holdfast.core.plugin.internal.contract import Handler
 
 
 class LoginRejected(Exception):

@@ -11,11 +11,11 @@ from holdfast.common import insecure
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.declared import require_levels, with_nulls
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.partial_updates import changes, completed
 from holdfast.core.plugin.helpers.token_params import token_risks
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import Presentation
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import decoded, find
 from holdfast.core.plugin.side_effects import Deadline
 from holdfast.proto.errors import FailedPrecondition, NotFound

@@ -52,7 +52,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.helpers.credentials.key_rotation import WORK_FOLDERS
 from holdfast.core.plugin.helpers.imported import IMPORTED
-from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import LOGIN_ROLE, ROTATION_FIELDS, EnginePresentation, unmasked
 from holdfast.proto.errors import InvalidArgument

@@ -50,9 +50,9 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.fields import missing
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.presentation import LOGIN_ROLE, EnginePresentation, Format, unmasked
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import save
 from holdfast.core.request import BEARER_LOGINS
 from holdfast.proto.errors import InvalidArgument

@@ -1,7 +1,7 @@
 """Finds the policies, groups, entities, roles and tokens that allow an operation on a path.
 
 Every policy, group, entity, role and token is evaluated, with one verdict per policy set unless a template may match.
-An engine that denies requests itself supplies the denial as a predicate (`plugin/restrictions.py`), which is loaded
+An engine that denies requests itself supplies the denial as a predicate (`plugin/internal/restrictions.py`), which is loaded
 once.
 """
 
@@ -26,9 +26,9 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Caller, HandlerContext, Operation, StorageView
 from holdfast.core.plugin.forms import matches
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.restrictions import Restriction
 from holdfast.core.plugin.names import scan
-from holdfast.core.plugin.restrictions import Restriction
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.policy.acl import AccessRequest, Acl, Filled, Reason
 from holdfast.core.policy.evaluation import operation_spec

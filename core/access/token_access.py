@@ -19,7 +19,7 @@ from holdfast.core.identity import cached_policies_of
 from holdfast.core.mounts.scope import ROOT_ID, Scope
 from holdfast.core.namespaces.table import Namespaces, stored_namespaces
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.policy.acl import Acl
 from holdfast.core.policy.patterns import overlaps
 from holdfast.core.policy.rules import Capability

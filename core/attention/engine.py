@@ -27,9 +27,9 @@ from holdfast.core.mounts.table import find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind
-from holdfast.core.plugin.context import EntryFilter
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import Corruption, InvalidArgument
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.inconsistency import Report, checked_job

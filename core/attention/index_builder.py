@@ -1,4 +1,4 @@
-"""Builds the index of each large folder whose check declares one (`core/plugin/candidate_index.py`), on the leader.
+"""Builds the index of each large folder whose check declares one (`core/plugin/helpers/candidate_index.py`), on the leader.
 
 The position is kept in memory, so a new leader repeats an unfinished scan. A small folder is cheap to scan, and gets
 no index. Its size is checked again after `RECORDS_MIN` writes.
@@ -17,8 +17,8 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.plugin import Engine
 from holdfast.core.plugin.attention import RecordCheck
-from holdfast.core.plugin.candidate_index import BUILDING, COMPLETE, CandidateIndex
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.helpers.candidate_index import BUILDING, COMPLETE, CandidateIndex
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.walking import walk
 from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier

@@ -15,8 +15,8 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import Engine, Operation, StorageView
 from holdfast.core.plugin.attention import GRACE, AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.bad_records import BadRecord, isolated
-from holdfast.core.plugin.candidate_index import COMPLETE
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.helpers.candidate_index import COMPLETE
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.records import PREFIX as RESTORE_PREFIX
 from holdfast.core.restore.records import Declarations

@@ -35,7 +35,8 @@ from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
 from holdfast.core.audit.table import TABLE_PATH, Device, decode, select_recording
 from holdfast.core.audit.worker_chains import END_WAIT_S, ENDED, OPENED, STARTED, MainAudit, MainSink
 from holdfast.core.drill import is_drill
-from holdfast.core.plugin.audit_device import (
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.audit_device import (
     AuditDeviceType,
     AuditSink,
     Chain,
@@ -45,7 +46,6 @@ from holdfast.core.plugin.audit_device import (
     WritesFiles,
     chain_mac,
 )
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AuditFailed, FailedPrecondition, HoldfastError
 from holdfast.storage.transaction import Transaction
 

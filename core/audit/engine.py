@@ -16,10 +16,10 @@ from holdfast.core.audit.hashing import AUDIT_PREFIX, SALT_BYTES_MAX, Hasher, sp
 from holdfast.core.audit.table import Device
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.audit_device import AuditDeviceType, chain_mac
 from holdfast.core.plugin.fields import Boolean, Field, Text, schema_of
 from holdfast.core.plugin.forms import Objects, Options
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType, chain_mac
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, NotFound
 from holdfast.storage.feature_level import FeatureLevel
 

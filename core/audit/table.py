@@ -8,8 +8,8 @@ import msgspec
 
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.core.audit.hashing import AUDIT_PREFIX
-from holdfast.core.plugin.audit_device import AuditDeviceType, is_discard
 from holdfast.core.plugin.fields import Boolean
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType, is_discard
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.decoding import FORMAT, decode_record
 

@@ -18,7 +18,7 @@ from holdfast.core.audit.devices import DRILL_DEVICE_PATH, DeclaredDevice, enabl
 from holdfast.core.audit.table import Device
 from holdfast.core.audit_search.messages import Gap, GapReason, Query, Result, ScanJob, format_time, shift
 from holdfast.core.drill import is_drill
-from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType, WritesLogFile
 from holdfast.proto.errors import NotFound, Overloaded, Unavailable
 from holdfast.storage.transaction import Transaction
 

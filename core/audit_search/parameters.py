@@ -11,7 +11,7 @@ import msgspec
 from holdfast.core.audit.hashing import KEY_PATH, Hasher
 from holdfast.core.audit_search.messages import HASH_PREFIX, Group, Query, Result, format_time
 from holdfast.core.plugin import Duration, Field, HandlerContext
-from holdfast.core.plugin.moments import Moment, read_moment
+from holdfast.core.plugin.helpers.moments import Moment, read_moment
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 

@@ -21,7 +21,7 @@ from holdfast.core.leases.store import LEASES_PREFIX, load_indexed
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, RETAINED, Scope, retained_prefix
 from holdfast.core.mounts.table import LOCAL_MOUNTS, MOUNTS_NAME, MountTable
 from holdfast.core.namespaces.table import TABLE_PATH, Namespaces, stored_namespaces
-from holdfast.core.plugin.deleted_connections import LOCAL_INDEX, SHARED_INDEX
+from holdfast.core.plugin.helpers.deleted_connections import LOCAL_INDEX, SHARED_INDEX
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk
 from holdfast.storage.inconsistency import (

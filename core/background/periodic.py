@@ -36,7 +36,7 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.hooks import PeriodicStep, hooks_by_type
+from holdfast.core.plugin.internal.hooks import PeriodicStep, hooks_by_type
 from holdfast.core.plugin.names import BATCH
 from holdfast.core.plugin.periodic import PERIOD_S_MIN, PERIODIC_CALL_S, Attempt, PeriodicContext, deny_subrequest
 from holdfast.core.plugin.requester import Requester

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 
 import structlog
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.walking import walk
 from holdfast.proto.errors import Fatal, Unavailable
 from holdfast.storage.transaction import Transaction

@@ -32,8 +32,8 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.table import Kind
 from holdfast.core.plugin import Engine, attention
 from holdfast.core.plugin.attention import AttentionContext, Reason
-from holdfast.core.plugin.hooks import hooks_by_type
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.core.tokens import tokens_prefix
 from holdfast.proto.errors import Unavailable

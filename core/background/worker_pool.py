@@ -13,8 +13,8 @@ from typing import Any, Protocol, TypeVar, cast
 
 import msgspec
 
-from holdfast.core.plugin.context import run_without_thread
-from holdfast.core.plugin.generation import Generations
+from holdfast.core.plugin.internal.context import run_without_thread
+from holdfast.core.plugin.internal.generation import Generations
 from holdfast.core.shares.queue import NODE, Tenant
 from holdfast.core.shares.share import FairShare
 

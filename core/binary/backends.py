@@ -35,7 +35,7 @@ from holdfast.core.mounts.table import (
     mount_table,
 )
 from holdfast.core.plugin import records
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.proto.errors import FailedPrecondition, NotLeader, OutcomeUnknown, Overloaded, Unavailable
 from holdfast.proto.v1 import plugin_backend_pb2 as pb
 from holdfast.storage.barrier import Barrier

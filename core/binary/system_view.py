@@ -15,7 +15,7 @@ from holdfast.core.identity.membership import groups_of
 from holdfast.core.identity.provisional import find_entity
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import MountConfig, mount_table
-from holdfast.core.plugin.times import system_default_ttl_s
+from holdfast.core.plugin.helpers.times import system_default_ttl_s
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Response
 from holdfast.core.vault_mode.state import is_vault_mode

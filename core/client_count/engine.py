@@ -25,7 +25,7 @@ from holdfast.core.plugin import (
     StorageView,
 )
 from holdfast.core.plugin.fields import Boolean, Integer, Text
-from holdfast.core.plugin.moments import Moment, read_moment
+from holdfast.core.plugin.helpers.moments import Moment, read_moment
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 

@@ -22,8 +22,8 @@ from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.intake import Intake
 from holdfast.core.plugin import Operation
-from holdfast.core.plugin.contract import Guard
-from holdfast.core.plugin.hooks import NO_HOOKS
+from holdfast.core.plugin.internal.contract import Guard
+from holdfast.core.plugin.internal.hooks import NO_HOOKS
 from holdfast.core.policy.acl import AccessRequest, Decision, Source
 from holdfast.core.policy.effects import describe_denial
 from holdfast.core.policy.guard import NeedsAuthorization

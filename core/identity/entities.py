@@ -26,8 +26,8 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, STORES_NOTHING
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import InvalidArgument, NotFound
 
 BATCH_MAX = 100

@@ -12,7 +12,7 @@ from holdfast.core.mounts.table import Mount, MountTable
 from holdfast.core.plugin import HandlerContext, Text, Texts
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Metadata, Policies
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import InvalidArgument
 

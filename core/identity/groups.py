@@ -14,9 +14,9 @@ from holdfast.core.identity.membership import leave_all, set_member_groups, with
 from holdfast.core.identity.records import MEMBER_GROUPS_MAX, MEMBERS_MAX, Alias, Group, GroupType
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import AUTH_ACCESSOR, EDITS_ONLY, ENTITY_ID, GROUP_ID
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, InvalidArgument, NotFound
 
 _FIELDS: Mapping[str, Field] = {

@@ -31,8 +31,8 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import policy_prefix
 from holdfast.core.tokens import ROOT_POLICY, tokens_prefix
 from holdfast.core.tokens.store import entry_at

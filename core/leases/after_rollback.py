@@ -24,9 +24,9 @@ from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
-from holdfast.core.plugin.hooks import Hooks
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.hooks import Hooks
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.tokens import ROOT_POLICY
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied

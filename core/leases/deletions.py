@@ -13,8 +13,9 @@ from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, MountTable
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
-from holdfast.core.plugin import HandlerContext, StorageView, left_in_place
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
+from holdfast.core.plugin import HandlerContext, StorageView
+from holdfast.core.plugin.helpers import left_in_place
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.obligations import Obligation
 from holdfast.core.plugin.periodic import PERIODIC_CALL_S

@@ -15,7 +15,7 @@ from holdfast.core.leases import expiration
 from holdfast.core.leases.empty_folders import EmptyFolders
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import legacy_markers
+from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.tokens import store
 from holdfast.core.tokens.cubbyhole import cubbyhole_of
 from holdfast.core.tokens.store import AuthenticatedToken, Cleanup, tokens_prefix

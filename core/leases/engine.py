@@ -48,9 +48,9 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.effects import with_effects
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import PAGING, Limit, paced, select_names
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import ENGINE_FAILURE, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.storage import compatibility
 from holdfast.storage.transaction import Transaction

@@ -17,9 +17,9 @@ from holdfast.core.mounts.table import BINARY_TYPE
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import NewLease, StorageView
-from holdfast.core.plugin.context import Compute, inline
-from holdfast.core.plugin.error_kinds import EXPLAINED
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
+from holdfast.core.plugin.internal.context import Compute, inline
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import (
     BINARY_PRIVATE_BYTES_MAX,
     LEASE_CALL_S,

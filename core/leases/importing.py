@@ -31,7 +31,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.import_paths import Timestamp
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.leasing import ImportedLease
 from holdfast.core.tokens import store as tokens
 from holdfast.core.tokens.store import AuthenticatedToken, tokens_prefix

@@ -11,21 +11,13 @@ from holdfast.core.leases.obligations import find_kept, namespace_path, obligati
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import (
-    HandlerContext,
-    Operation,
-    OperationSpec,
-    PathSpec,
-    Response,
-    StorageView,
-    left_in_place,
-    records,
-)
+from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, records
+from holdfast.core.plugin.helpers import left_in_place
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
-from holdfast.core.plugin.left_in_place import LeftInPlace
+from holdfast.core.plugin.helpers.left_in_place import LeftInPlace
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.plugin.names import paced, scan
-from holdfast.core.plugin.times import rfc3339
 from holdfast.storage.transaction import Transaction
 
 _Item = dict[str, str]

@@ -19,9 +19,10 @@ from holdfast.core.leases.entries import OBLIGATION_TYPE, LeaseEntry, LeaseState
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import ROOT, scope_of_local
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import Engine, StorageView, left_in_place
-from holdfast.core.plugin.error_kinds import EXPLAINED
-from holdfast.core.plugin.hooks import Hooks, hooks_by_type
+from holdfast.core.plugin import Engine, StorageView
+from holdfast.core.plugin.helpers import left_in_place
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
+from holdfast.core.plugin.internal.hooks import Hooks, hooks_by_type
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.obligations import FOLDER, Obligation, find_obligation

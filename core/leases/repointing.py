@@ -17,10 +17,11 @@ import msgspec
 
 from holdfast.common import json_codec
 from holdfast.core.leases import store
-from holdfast.core.plugin import StorageView, deleted_connections, left_in_place, records
-from holdfast.core.plugin.deleted_connections import LOCAL_INDEX, SHARED_INDEX, Retention
+from holdfast.core.plugin import StorageView, records
+from holdfast.core.plugin.helpers import deleted_connections, left_in_place
+from holdfast.core.plugin.helpers.deleted_connections import LOCAL_INDEX, SHARED_INDEX, Retention
+from holdfast.core.plugin.internal.replicas import is_served_elsewhere
 from holdfast.core.plugin.names import all_names, paced
-from holdfast.core.plugin.replicas import is_served_elsewhere
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction

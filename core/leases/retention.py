@@ -1,4 +1,4 @@
-"""Finds out which deleted connections this cluster's leases still need (`plugin/deleted_connections.py`)."""
+"""Finds out which deleted connections this cluster's leases still need (`plugin/helpers/deleted_connections.py`)."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from holdfast.core.background.throttle import throttle
 from holdfast.core.leases import store
 from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.plugin import records
-from holdfast.core.plugin.deleted_connections import Retention
+from holdfast.core.plugin.helpers.deleted_connections import Retention
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.storage.inconsistency import isolated
 from holdfast.storage.transaction import Transaction

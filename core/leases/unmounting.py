@@ -42,8 +42,9 @@ from holdfast.core.mounts.table import MOUNTS_NAME, Kind, Mount, MountTable, fin
 from holdfast.core.namespaces.table import TABLE_PATH, stored_namespaces
 from holdfast.core.pipeline.follow_up import Commit, FollowUpFailed
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.plugin import Engine, HandlerContext, Response, left_in_place
-from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
+from holdfast.core.plugin import Engine, HandlerContext, Response
+from holdfast.core.plugin.helpers import left_in_place
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import Inconsistent
 from holdfast.storage.transaction import Transaction

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from typing import TypeVar, cast
 
 from holdfast.core.plugin import FeatureLevel, StorageView
-from holdfast.core.plugin.merging import LOCAL, Histories, Records
+from holdfast.core.plugin.internal.merging import LOCAL, Histories, Records
 from holdfast.storage.paths import local_path
 from holdfast.storage.transaction import Transaction
 

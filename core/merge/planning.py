@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from holdfast.core.merge.draft import Draft
 from holdfast.core.plugin import Text
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.merging import ChangedObject, Merge, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Merge, MergeContext, MergeRule, Records, Step
 from holdfast.core.plugin.names import paced
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from holdfast.storage.transaction import Transaction

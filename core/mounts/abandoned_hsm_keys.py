@@ -10,9 +10,9 @@ from contextlib import suppress
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER
-from holdfast.core.plugin.inventory import Inventory
+from holdfast.core.plugin.internal.inventory import Inventory
+from holdfast.core.plugin.internal.needs import HsmKey
 from holdfast.core.plugin.names import paced, scan
-from holdfast.core.plugin.needs import HsmKey
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import walk
 

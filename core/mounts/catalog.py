@@ -26,7 +26,7 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.catalog import Plugin
+from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied
 

@@ -62,9 +62,9 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.effects import Effect, Via, with_effects
 from holdfast.core.plugin.fields import NullMap
 from holdfast.core.plugin.forms import Options
-from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.vault_mode.state import read_setting
 from holdfast.proto.errors import (
     AlreadyExists,

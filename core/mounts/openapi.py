@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from holdfast.core.mounts.path_help import capabilities
-from holdfast.core.plugin.contract import Guard, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import Field, Text, form_schema, schema_of
-from holdfast.core.plugin.labels import path_label
+from holdfast.core.plugin.internal.contract import Guard, OperationSpec, PathSpec
+from holdfast.core.plugin.internal.labels import path_label
 from holdfast.core.plugin.presentation import Capture, EnginePresentation
 from holdfast.core.request import Operation
 

@@ -6,8 +6,8 @@ import textwrap
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from holdfast.core.plugin.contract import Engine, Guard, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import Field, default_of
+from holdfast.core.plugin.internal.contract import Engine, Guard, OperationSpec, PathSpec
 from holdfast.core.request import Operation
 
 _WIDTH = 80

@@ -18,7 +18,7 @@ from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, Mount, mount_table
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text, Texts
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.transaction import Transaction
 

@@ -20,10 +20,10 @@ from holdfast.core.mounts.table import AUTH_PREFIX, NO_ROUTE, NOT_IN_MOUNT, Kind
 from holdfast.core.mounts.undeclared_parameters import Endpoint, declared_only
 from holdfast.core.mounts.vault_rights import vault_rights, with_rights
 from holdfast.core.plugin import Engine, Operation, OperationSpec, PathSpec
-from holdfast.core.plugin.contract import Action
 from holdfast.core.plugin.fields import Field, nulls_as_empty, parse
 from holdfast.core.plugin.helpers.pagination import with_paging
-from holdfast.core.plugin.hooks import Hooks, resolve_hooks
+from holdfast.core.plugin.internal.contract import Action
+from holdfast.core.plugin.internal.hooks import Hooks, resolve_hooks
 from holdfast.core.request import Request
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 

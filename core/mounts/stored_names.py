@@ -18,9 +18,9 @@ from holdfast.core.mounts.table import Kind, MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Texts
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.helpers.spellings import find_spellings
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import all_names
-from holdfast.core.plugin.spellings import find_spellings
 from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.names import policy_prefix
 from holdfast.core.policy.rules import Capability

@@ -37,9 +37,9 @@ from holdfast.core.namespaces.table import (
 from holdfast.core.pipeline.follow_up import FollowUpFailed
 from holdfast.core.plugin import FeatureLevel, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Field, Json, Object, Text
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import CREATES_ONLY
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, Unimplemented
 from holdfast.storage.bad_records import BadRecord
 from holdfast.storage.transaction import Transaction

@@ -26,7 +26,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Check, Effect, Via, with_effects
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
 from holdfast.core.plugin.forms import Networks, PathPattern
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.tokens import ROOT_POLICY, by_accessor, tokens_prefix
 from holdfast.proto.errors import (
     AlreadyExists,

@@ -13,7 +13,7 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.network.rules import Address
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 
 ENTRIES_MAX = 4096
 """The maximum number of rules in the report, across all namespaces."""

@@ -41,7 +41,7 @@ from holdfast.core.pipeline.effect_guard import RoutedRequest, access_request
 from holdfast.core.pipeline.failures import attribute_to_route
 from holdfast.core.pipeline.filtered_lists import with_filter
 from holdfast.core.plugin import HandlerContext
-from holdfast.core.plugin.batch_reads import BatchHandler
+from holdfast.core.plugin.internal.batch_reads import BatchHandler
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest
 from holdfast.core.policy.approvals import PendingRequest, requester_token

@@ -25,8 +25,8 @@ from holdfast.core.outbound.threads import RequestThreads
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.pipeline.effect_guard import EffectGuard, RoutedRequest
 from holdfast.core.plugin import HandlerContext, StorageView
-from holdfast.core.plugin.contract import Subrequest
-from holdfast.core.plugin.times import LONGEST_TTL_S, system_default_ttl_s
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S, system_default_ttl_s
+from holdfast.core.plugin.internal.contract import Subrequest
 from holdfast.core.policy.passwords import generate_password
 from holdfast.core.request import Operation, Response
 from holdfast.core.shares.queue import Tenant

@@ -11,7 +11,7 @@ from holdfast.core.background import deferred_writes
 from holdfast.core.mounts.table import MOUNTS_NAME
 from holdfast.core.pipeline.call import Admitted, Evaluated
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.storage import compatibility
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keys import KeyClass, segment_at

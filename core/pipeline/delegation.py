@@ -1,4 +1,4 @@
-"""Authorizes and audits the requests that a delegating handler makes for its caller. See `plugin/delegation.py`."""
+"""Authorizes and audits the requests that a delegating handler makes for its caller. See `plugin/internal/delegation.py`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from holdfast.core.mounts.table import MountTable, mark_used, mount_table
 from holdfast.core.pipeline.call import Admitted, Call, CallKind, Target
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.delegation import AuthorizedRequest, Discard
+from holdfast.core.plugin.internal.delegation import AuthorizedRequest, Discard
 from holdfast.core.policy.guard import NeedsAuthorization
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Operation, Request

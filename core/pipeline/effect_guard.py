@@ -21,8 +21,8 @@ from holdfast.core.mounts.table import MountTable, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.network.guard import NETWORK_DENIAL, NetworkGuard
 from holdfast.core.pipeline.call import CallKind, Target
-from holdfast.core.plugin.context import EntryFilter
 from holdfast.core.plugin.effects import Check, EffectRequest
+from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.core.policy import Policy
 from holdfast.core.policy.acl import AccessRequest, Decision
 from holdfast.core.policy.effects import describe_denial, matched_by_wildcard

@@ -22,7 +22,7 @@ from holdfast.core.pipeline.call import Call, CallKind, HandOver
 from holdfast.core.pipeline.committer import Committer
 from holdfast.core.pipeline.deadline import EXPIRED, Deadline
 from holdfast.core.pipeline.role import ClusterRole
-from holdfast.core.plugin.hooks import Hooks
+from holdfast.core.plugin.internal.hooks import Hooks
 from holdfast.core.quotas.limiter import RateLimiter
 from holdfast.core.request import Consistency, Request, Response
 from holdfast.proto.errors import AuditFailed, Cancelled, Fatal, HoldfastError, NotLeader, OutcomeUnknown

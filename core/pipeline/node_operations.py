@@ -1,4 +1,4 @@
-"""Runs actions (`plugin/node_actions.py`): operations, such as sealing, that cannot run in a transaction.
+"""Runs actions (`plugin/internal/node_actions.py`): operations, such as sealing, that cannot run in a transaction.
 
 An action runs once, on the appropriate node, after it is authorized and audited. Its outcome is audited before the
 response is sent.
@@ -38,7 +38,7 @@ from holdfast.core.pipeline.intake import Intake, audit_error
 from holdfast.core.pipeline.postprocess import ignored_parameters_warning
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Caller, Operation
-from holdfast.core.plugin.contract import ActionContext, Guard
+from holdfast.core.plugin.internal.contract import ActionContext, Guard
 from holdfast.core.policy.approvals import PendingRequest, decode_pending_request
 from holdfast.core.policy.guard import NeedsAuthorization, check_authorization
 from holdfast.core.request import Request, Response

@@ -13,8 +13,8 @@ from holdfast.core.mounts.router import Route
 from holdfast.core.mounts.stored_names import OTHER_SPELLING
 from holdfast.core.pipeline.call import HandOver
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.hooks import NO_HOOKS, hooks_by_type
-from holdfast.core.plugin.spellings import find_spellings
+from holdfast.core.plugin.helpers.spellings import find_spellings
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, hooks_by_type
 from holdfast.proto.errors import AlreadyExists
 from holdfast.storage.transaction import Transaction
 

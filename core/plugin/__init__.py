@@ -4,18 +4,6 @@ MALFORMED holds the errors that decoding a damaged record raises. Redacted is th
 must never be logged.
 """
 
-from holdfast.core.plugin.contract import (
-    Caller,
-    Compute,
-    Engine,
-    Handler,
-    HandlerContext,
-    LoginDenied,
-    LoginRefused,
-    OperationSpec,
-    PathSpec,
-    StorageView,
-)
 from holdfast.core.plugin.fields import (
     Base64,
     Boolean,
@@ -28,7 +16,19 @@ from holdfast.core.plugin.fields import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.generation import Generate
+from holdfast.core.plugin.internal.contract import (
+    Caller,
+    Compute,
+    Engine,
+    Handler,
+    HandlerContext,
+    LoginDenied,
+    LoginRefused,
+    OperationSpec,
+    PathSpec,
+    StorageView,
+)
+from holdfast.core.plugin.internal.generation import Generate
 from holdfast.core.request import (
     Login,
     NewLease,

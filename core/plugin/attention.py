@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TypeVar
 
-from holdfast.core.plugin.candidate_index import CandidateIndex
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.helpers.candidate_index import CandidateIndex
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.request import Operation
 from holdfast.storage.view import View, transaction_of

@@ -25,9 +25,9 @@ from typing import Any, NamedTuple, TypeVar, get_type_hints
 
 import msgspec
 
-from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.fields import Field, FormHints, NullMap, Object, missing
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.storage.feature_level import FeatureLevel
 
 S = TypeVar("S", bound=msgspec.Struct)

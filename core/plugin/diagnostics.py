@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from holdfast.common import insecure
-from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import InvalidArgument

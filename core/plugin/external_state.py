@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from holdfast.core.plugin.attention import Subject
-from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.side_effects import Deadline, SideEffect

@@ -17,8 +17,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, NamedTuple
 
 from holdfast.common.durations import parse_seconds
-from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE
-from holdfast.core.plugin.labels import label_of
+from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, NULL_PARAMETER, UNDECODABLE
+from holdfast.core.plugin.internal.labels import label_of
 from holdfast.core.plugin.presentation import Format, Reference
 from holdfast.proto.errors import InvalidArgument
 

@@ -6,8 +6,8 @@ from typing import Any, Generic, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.declared import with_nulls
+from holdfast.core.plugin.internal.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.names import PAGING, names_in
 from holdfast.core.plugin.presentation import Capture, Reference
 from holdfast.core.plugin.records import Record, find, save

@@ -14,9 +14,9 @@ from datetime import datetime
 from typing import Any, Protocol
 
 from holdfast.core.mounts.table import BinaryPlugin
-from holdfast.core.plugin.aliases import field_aliases
-from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.internal.aliases import field_aliases
+from holdfast.core.plugin.internal.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.request import NewLease
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 

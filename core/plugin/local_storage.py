@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast.core.plugin.context import StorageView
+from holdfast.core.plugin.internal.context import StorageView
 
 
 def local_storage(view: StorageView) -> StorageView:

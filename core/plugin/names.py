@@ -19,9 +19,9 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.fields import INTEGER_MAX, Field, Integer
 from holdfast.core.plugin.forms import After
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.proto.errors import NotFound
 
 T = TypeVar("T")

@@ -15,8 +15,8 @@ from typing import Any, Protocol
 import msgspec
 
 from holdfast.core.plugin import records
-from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.helpers.due_index import due_at
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.storage import compatibility
 from holdfast.storage.decoding import FORMAT

@@ -8,9 +8,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol, TypeVar, TypeVarTuple
 
-from holdfast.core.plugin.contract import Compute, MakePassword, StorageView, inline, no_password
 from holdfast.core.plugin.effects import Effect
-from holdfast.core.plugin.generation import Generate
+from holdfast.core.plugin.internal.contract import Compute, MakePassword, StorageView, inline, no_password
+from holdfast.core.plugin.internal.generation import Generate
 from holdfast.core.plugin.requester import Requester
 from holdfast.core.request import Operation
 from holdfast.proto.errors import PermissionDenied

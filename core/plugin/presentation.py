@@ -6,7 +6,7 @@ import enum
 from dataclasses import dataclass
 from typing import Any, Self
 
-from holdfast.core.plugin.labels import label_of
+from holdfast.core.plugin.internal.labels import label_of
 
 
 class Format(enum.StrEnum):

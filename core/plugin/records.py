@@ -6,7 +6,7 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.decoding import MALFORMED, decode_record
 

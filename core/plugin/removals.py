@@ -16,12 +16,13 @@ import structlog
 from msgspec.structs import replace
 
 from holdfast.common.clock import is_ahead
-from holdfast.core.plugin import left_in_place, records
+from holdfast.core.plugin import records
 from holdfast.core.plugin.attention import GRACE, AttentionContext, Item, Kind, Reason, RecordCheck, Subject
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.helpers import left_in_place
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DELAY_S_MAX, DUE
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.contract import StorageView
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.obligations import FOLDER, Obligation, ObligationStore, put_obligation
 from holdfast.core.plugin.periodic import PeriodicContext

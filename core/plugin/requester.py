@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from holdfast.core.plugin.context import HandlerContext
+from holdfast.core.plugin.internal.context import HandlerContext
 from holdfast.storage.redacted import Redacted
 
 

@@ -28,7 +28,7 @@ from typing import Any, TypeVar
 
 from holdfast.core.outbound.threads import run_in_thread
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.plugin.aliases import field_aliases
+from holdfast.core.plugin.internal.aliases import field_aliases
 from holdfast.core.request import SideEffect
 from holdfast.proto.errors import HoldfastError
 

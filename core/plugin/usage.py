@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Protocol
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 
 
 class Measure(enum.Enum):

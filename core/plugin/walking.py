@@ -6,7 +6,7 @@ import asyncio
 from bisect import bisect_right
 from collections.abc import AsyncGenerator, Sequence
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import BATCH, read_page, scan, sorted_names
 
 PAGE = 1000

@@ -26,8 +26,8 @@ from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import PAGING, paced, read_page
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.conditions import Factor
 from holdfast.core.policy.templates import Subject
 from holdfast.core.request import Request

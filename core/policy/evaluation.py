@@ -20,7 +20,7 @@ from holdfast.core.mounts.router import MatchedPath, Route
 from holdfast.core.mounts.vault_rights import needs_sudo, vault_rights
 from holdfast.core.plugin import OperationSpec, PathSpec
 from holdfast.core.plugin.effects import EffectRequest
-from holdfast.core.plugin.node_actions import Guard
+from holdfast.core.plugin.internal.node_actions import Guard
 from holdfast.core.policy.acl import AccessRequest, Decision, Reason
 from holdfast.core.policy.effects import (
     NOT_GRANTING,

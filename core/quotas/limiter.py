@@ -27,7 +27,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.imports.state import Phase, import_state
 from holdfast.core.mounts.scope import ROOT, Scope
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.hooks import Hooks
+from holdfast.core.plugin.internal.hooks import Hooks
 from holdfast.core.quotas.login_roles import find_login_role
 from holdfast.core.quotas.rules import Config, Quotas, RateLimit, Rules, exempt
 from holdfast.core.quotas.token_buckets import Buckets, Exhausted, Limit

@@ -14,7 +14,7 @@ from holdfast.core.mounts.table import mount_table
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.plugin.fields import coerce_text
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks
 from holdfast.core.request import Request
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.storage.transaction import Transaction

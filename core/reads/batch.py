@@ -18,8 +18,8 @@ from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.router import Router
 from holdfast.core.pipeline import request_data
 from holdfast.core.pipeline.intake import Intake
-from holdfast.core.plugin.batch_reads import BatchedRead, BatchHandler
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.batch_reads import BatchedRead, BatchHandler
 from holdfast.core.reads.decision_cache import BatchRoute, DecisionCache, Session, SharedDecision, find_read_decision
 from holdfast.core.request import Operation, Request, Response
 from holdfast.core.tokens.store import LONG_AGO

@@ -19,8 +19,8 @@ from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.namespaces import NamespacePath
 from holdfast.core.pipeline.call import Admitted
 from holdfast.core.plugin import OperationSpec
-from holdfast.core.plugin.batch_reads import BatchHandler
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.internal.batch_reads import BatchHandler
 from holdfast.core.request import Operation, Request
 from holdfast.core.tokens import NOBODY, AuthenticatedToken
 from holdfast.core.tokens.batch import BATCH_PREFIX, BatchTokens

@@ -17,8 +17,8 @@ from holdfast.core.pipeline.admission import Admission
 from holdfast.core.pipeline.call import Admitted, Call, CallKind
 from holdfast.core.pipeline.contexts import run_handler
 from holdfast.core.pipeline.intake import Intake
-from holdfast.core.plugin.contract import Subrequest
 from holdfast.core.plugin.helpers.other_versions import OTHER_VERSIONS
+from holdfast.core.plugin.internal.contract import Subrequest
 from holdfast.core.policy.acl import Decision
 from holdfast.core.policy.conditions import Window
 from holdfast.core.quotas.limiter import rules_path

@@ -21,8 +21,9 @@ from holdfast.core.leases.store import LEASES_PREFIX
 from holdfast.core.mounts.scope import MOUNT_DATA, Scope
 from holdfast.core.mounts.table import BINARY_TYPE, Kind, MountTable, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin import attention, deleted_connections, left_in_place, records
+from holdfast.core.plugin import attention, records
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
+from holdfast.core.plugin.helpers import deleted_connections, left_in_place
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.walking import scan_tree

@@ -13,7 +13,7 @@ import msgspec
 from holdfast.core.merge.planning import MergePlan, plan_merge
 from holdfast.core.pipeline.follow_up import Commit
 from holdfast.core.plugin import HandlerContext, records
-from holdfast.core.plugin.merging import MergeContext, Step
+from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.restore.differences import DIFFERENCES, DROPPED_PATH, Difference, DroppedRecords, delete_difference
 from holdfast.core.restore.records import PREFIX, Declarations
 from holdfast.storage.transaction import Transaction

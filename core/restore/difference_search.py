@@ -16,7 +16,7 @@ from holdfast.core.merge.planning import plan_merge
 from holdfast.core.mounts.table import Kind
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import records
-from holdfast.core.plugin.merging import ChangedObject, Histories, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, MergeRule, Step
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.core.restore.difference_repair import listing_context

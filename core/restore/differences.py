@@ -20,7 +20,7 @@ from holdfast.core.identity.oidc.merging import NAMED_KEYS
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Kind, find_mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.merging import ChangedObject, MergeRule, Records, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, MergeRule, Records, Step
 from holdfast.core.restore.records import PREFIX, Declarations, MountRef
 from holdfast.core.tokens.merging import TOKENS
 from holdfast.core.tokens.store import tokens_prefix

@@ -8,7 +8,8 @@ from contextlib import AbstractContextManager, nullcontext
 from msgspec.structs import replace
 
 from holdfast.core.merge.draft import Draft
-from holdfast.core.plugin import StorageView, left_in_place
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.helpers import left_in_place
 from holdfast.core.plugin.removals import Removals
 from holdfast.core.restore.records import MountRef
 from holdfast.storage import compatibility

@@ -21,7 +21,7 @@ from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Engine, records
 from holdfast.core.plugin.attention import Subject
 from holdfast.core.plugin.external_state import RotatedRecords
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, hooks_by_type
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, hooks_by_type
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.transaction import Transaction
 

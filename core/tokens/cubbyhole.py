@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.helpers.json_data import encode_data, respond_with
+from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.names import all_names
 from holdfast.proto.errors import InvalidArgument, NotFound
 

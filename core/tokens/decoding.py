@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
-from holdfast.core.plugin.error_kinds import UNDECODABLE
+from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
 from holdfast.proto.errors import InvalidArgument
 
 _FIELDS = {

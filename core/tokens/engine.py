@@ -32,10 +32,10 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import Effect, Via, vault_routes, with_effects
 from holdfast.core.plugin.fields import NotNull, missing
 from holdfast.core.plugin.forms import After, common, without_host_prefix
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, hooks_by_type
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, hooks_by_type
 from holdfast.core.plugin.names import PAGING, read_page
 from holdfast.core.plugin.presentation import UNCONFIRMED, Capture, Presentation, Reference
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import DEFAULT_POLICY
 from holdfast.core.shares.queue import Tenant
 from holdfast.core.tokens import global_store, store, token_scope

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.storage.decoding import FORMAT, decode_record
 
 ROOT_POLICY = "root"

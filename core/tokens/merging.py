@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.tokens import store
 
 

@@ -34,9 +34,10 @@ import msgspec
 
 from holdfast.common.random_text import random_text
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT, Scope
-from holdfast.core.plugin import Caller, StorageView, legacy_markers
+from holdfast.core.plugin import Caller, StorageView
 from holdfast.core.plugin.forms import contained
 from holdfast.core.plugin.helpers.crypto.keyed_hash import KeyedHash
+from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.names import scan
 from holdfast.core.tokens import revoked_prefixes, vault_tokens
 from holdfast.core.tokens.entries import ROOT_POLICY, TokenEntry, decode, encode

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.core.plugin import Field, HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView, Text
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.policy.approvals import ApprovedRequest, load_pending_request
 from holdfast.core.tokens import AuthenticatedToken, by_accessor, by_token, tokens_prefix
 from holdfast.core.wrapping import store

@@ -23,8 +23,8 @@ from holdfast.core import tokens
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.pipeline import response_codec
 from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.policy.names import WRAPPING_POLICY
 from holdfast.core.request import Response
 from holdfast.core.tokens import AuthenticatedToken, TokenEntry, by_token, tokens_prefix

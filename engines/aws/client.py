@@ -29,10 +29,10 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import url_address
 from holdfast.core.outbound.failures import transport_error
-from holdfast.core.plugin.error_kinds import EXPLAINED
 from holdfast.core.plugin.helpers import aws_transport
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
 from holdfast.core.plugin.helpers.provider_errors import redact_reason
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, attempt_all, in_order
 from holdfast.engines.aws.records import ASSUMED, FEDERATED, Role, RootConfig
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Overloaded, Unavailable, Unreachable

@@ -36,9 +36,10 @@ from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, do_first_due
 from holdfast.core.plugin.helpers.http_json import check_http_url
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.helpers.times import go_duration
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.needs import BOTOCORE
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
-from holdfast.core.plugin.needs import BOTOCORE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import (
     ROTATION_FIELDS,
@@ -52,7 +53,6 @@ from holdfast.core.plugin.presentation import (
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.removals import Removal, Removals
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
-from holdfast.core.plugin.times import go_duration
 from holdfast.engines.aws.client import AwsClient, StsRequest
 from holdfast.engines.aws.external_state import ROOT_KEY, find_server
 from holdfast.engines.aws.obligations import (

@@ -11,10 +11,10 @@ from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.diagnostics import stored_records
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, delete_entries, due_at, find_entries
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.obligations import Obligation, ObligationStore
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import LATE_S
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, USERS, RootConfig, StaticRole
 

@@ -24,10 +24,10 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.helpers.credentials import static_roles
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, SideEffectContext, Threads
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.aws.client import AwsClient
 from holdfast.engines.aws.obligations import search_for_key
 from holdfast.engines.aws.records import CONFIG, ROOT, STATIC, RootConfig, StaticRole, load_root

@@ -7,9 +7,10 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import StorageView, deleted_connections
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.helpers import deleted_connections
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.engines.database.drivers import DRIVERS, USER_DRIVERS, Connections, find_libraries, is_allowed
 from holdfast.engines.database.records import CONFIG, STATIC, Binary, Config, StaticRole, find
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

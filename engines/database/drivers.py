@@ -16,11 +16,11 @@ from holdfast.common import insecure
 from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.outbound.caller import current_caller, in_lane
 from holdfast.core.outbound.resources import resources
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import matches
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.http_json import enforce_before_connecting
-from holdfast.core.plugin.needs import PSYCOPG, PYMYSQL, Library
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.internal.needs import PSYCOPG, PYMYSQL, Library
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
 from holdfast.engines.database import unused_details
 from holdfast.engines.database.binary.driver import PluginUsers

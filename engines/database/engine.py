@@ -31,19 +31,20 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    deleted_connections,
 )
 from holdfast.core.plugin.declared import no_effect, parameters
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import INTEGER_MAX, OtherParameters
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
 from holdfast.core.plugin.helpers.destination_turns import do_next_due
 from holdfast.core.plugin.helpers.due_index import DUE
 from holdfast.core.plugin.helpers.import_paths import import_path
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.leasing import LEASE_CALL_S, ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.periodic import PeriodicContext
@@ -57,7 +58,6 @@ from holdfast.core.plugin.presentation import (
     masked,
     unmasked,
 )
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, NothingDone, SideEffectContext
 from holdfast.engines.database import credentials, unused_details
 from holdfast.engines.database.binary import configs as binary_configs

@@ -8,7 +8,7 @@ from typing import Any
 
 import pymysql
 
-from holdfast.core.plugin.error_kinds import EXPLAINED
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.engines.database import mysql_lockout as lockout
 from holdfast.engines.database.driver import Revocation, Target, report_open_sessions

@@ -26,7 +26,7 @@ from holdfast.common.tls import describe_failure
 from holdfast.core.outbound.attempts import prefer_working
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.threads import run_in_thread
-from holdfast.core.plugin.error_kinds import EXPLAINED
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import Deadline, LoginRejected, NothingDone
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import PASSWORD, USERNAME, Target

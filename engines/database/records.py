@@ -18,9 +18,9 @@ import msgspec
 from holdfast.common.durations import parse_seconds
 from holdfast.common.network.connect import AGE_MAX_S
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, StorageView, records
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.database.driver import Target, Tls
 from holdfast.proto.errors import InvalidArgument

@@ -20,7 +20,7 @@ from holdfast.common.network.connect import tls_handshake, verifies_name
 from holdfast.common.tls import client_context, describe_failure, tls_reason
 from holdfast.core.outbound.destinations import join_address
 from holdfast.core.outbound.sockets import open_for_caller
-from holdfast.core.plugin.error_kinds import EXPLAINED
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, LoginRejected, NothingDone, Threads
 from holdfast.engines.database.attempts import login_attempt
 from holdfast.engines.database.driver import Revocation

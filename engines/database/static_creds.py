@@ -23,11 +23,11 @@ from holdfast.core.plugin import (
     Text,
 )
 from holdfast.core.plugin.helpers.credentials import schedule, static_roles
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.names import names_in, paced
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.side_effects import Deadline, NothingDone
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.database.credential_types import (
     CERTIFICATE,
     CREDENTIAL_CONFIG,

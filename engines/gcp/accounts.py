@@ -26,12 +26,12 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    legacy_markers,
 )
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers import compatibility
 from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.presentation import UNCONFIRMED, Format
 from holdfast.core.plugin.side_effects import (
     LATE_S,

@@ -13,8 +13,9 @@ from functools import partial
 
 import msgspec
 
-from holdfast.core.plugin import StorageView, legacy_markers
+from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import stored_records
+from holdfast.core.plugin.internal import legacy_markers
 from holdfast.core.plugin.records import save
 from holdfast.core.plugin.removals import Removal, RemovalWaits, using_root_key
 from holdfast.core.plugin.side_effects import (

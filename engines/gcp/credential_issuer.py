@@ -19,8 +19,8 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
-    left_in_place,
 )
+from holdfast.core.plugin.helpers import left_in_place
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.records import find

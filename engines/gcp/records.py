@@ -18,8 +18,8 @@ from typing import Annotated
 import msgspec
 
 from holdfast.core.plugin import Duration, StorageView, Text
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation, FederatedIdentity, IdentityTokenTtl
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.records import find
 from holdfast.engines.gcp.client import DEFAULT_SCOPES, ENDPOINT, ApiContext
 from holdfast.engines.gcp.keys import NODE_IDENTITY, Credentials

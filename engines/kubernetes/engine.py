@@ -29,19 +29,19 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    deleted_connections,
 )
 from holdfast.core.plugin.declared import NULL_UNTIL_WRITTEN, Written, parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
+from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.label_selectors import Selector
 from holdfast.core.plugin.helpers.provider_expiry import limit_lifetime
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked
 from holdfast.core.plugin.records import find, save

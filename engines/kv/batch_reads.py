@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.common.json_codec import has_many_values, loads
 from holdfast.core.plugin import Response, StoredJson
-from holdfast.core.plugin.batch_reads import BatchedRead, BulkView
+from holdfast.core.plugin.internal.batch_reads import BatchedRead, BulkView
 from holdfast.engines.kv import last_access
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.details import CachedDetails, select_version

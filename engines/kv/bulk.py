@@ -16,9 +16,9 @@ from holdfast.common import json_worker
 from holdfast.core.mounts.paths import split
 from holdfast.core.mounts.table import Kind, Mount, MountTable
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Operation, StorageView
-from holdfast.core.plugin.context import EntryFilter
-from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.context import EntryFilter
+from holdfast.core.plugin.internal.delegation import AuthorizedRequest, Delegate
 from holdfast.engines.kv.contents import Content, Form
 from holdfast.engines.kv.fields import CUSTOM_METADATA
 from holdfast.engines.kv.listing.folder_walk import AFTER, Cursor, walk_folder

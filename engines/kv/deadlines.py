@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.candidate_index import CandidateIndex
+from holdfast.core.plugin.helpers.candidate_index import CandidateIndex
 from holdfast.engines.kv.capacity import is_near_limit
 from holdfast.engines.kv.secret import Secret
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from holdfast.common import json_worker
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.times import go_duration, rfc3339
+from holdfast.core.plugin.helpers.times import go_duration, rfc3339
 from holdfast.engines.kv import last_access as accesses
 from holdfast.engines.kv.effects import READ
 from holdfast.engines.kv.records import DELETED, decode_secret, metadata_key, not_found, read_content, read_settings

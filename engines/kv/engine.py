@@ -24,7 +24,7 @@ from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.helpers.due_index import DUE
-from holdfast.core.plugin.mount_keys import mount_key_rule
+from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.usage import Measure, UsageContext
 from holdfast.engines.kv import effects

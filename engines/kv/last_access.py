@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from datetime import date, datetime
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.batch_reads import BulkView
+from holdfast.core.plugin.internal.batch_reads import BulkView
 from holdfast.engines.kv.secret import Secret
 
 _FOLDER = "accessed"

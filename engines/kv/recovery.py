@@ -12,8 +12,8 @@ from datetime import timedelta
 import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.helpers.hour_index import due_entries
+from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.attribution import attributed

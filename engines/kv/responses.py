@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from holdfast.core.plugin.times import go_duration, rfc3339
+from holdfast.core.plugin.helpers.times import go_duration, rfc3339
 from holdfast.engines.kv.secret import MountSettings, Secret
 from holdfast.engines.kv.versions import Version
 

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from holdfast.core.plugin import Field, HandlerContext, Operation, Response, StorageView, Text
 from holdfast.core.plugin.bad_records import MissingRecord
-from holdfast.core.plugin.delegation import AuthorizedRequest, Delegate
+from holdfast.core.plugin.internal.delegation import AuthorizedRequest, Delegate
 from holdfast.core.plugin.requester import requester_of
 from holdfast.engines.kv import effects
 from holdfast.engines.kv.bulk import (

@@ -8,8 +8,8 @@ from __future__ import annotations
 import base64
 
 from holdfast.core.plugin import Operation
-from holdfast.core.plugin.contract import Subrequest
-from holdfast.core.plugin.error_kinds import GENERAL_KINDS
+from holdfast.core.plugin.internal.contract import Subrequest
+from holdfast.core.plugin.internal.error_kinds import GENERAL_KINDS
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound
 
 KEY_ERRORS = (FailedPrecondition, InvalidArgument, NotFound)

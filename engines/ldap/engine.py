@@ -26,13 +26,13 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
-    deleted_connections,
     obligations,
 )
 from holdfast.core.plugin.declared import parameters, response, updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import usernames
 from holdfast.core.plugin.helpers.credentials.root_settings import NO_SCHEDULED_ROTATION
 from holdfast.core.plugin.helpers.credentials.rotation import RootRotation
@@ -42,9 +42,10 @@ from holdfast.core.plugin.helpers.ldap import (
 )
 from holdfast.core.plugin.helpers.ldap_probe import try_servers
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.needs import LDAP3
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
-from holdfast.core.plugin.needs import LDAP3
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import (
     ROTATION_FIELDS,
@@ -55,7 +56,6 @@ from holdfast.core.plugin.presentation import (
     masked,
     unmasked,
 )
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffectContext, Threads
 from holdfast.engines.ldap import ldif, revocation

@@ -29,13 +29,13 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
     Texts,
-    deleted_connections,
 )
-from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.declared import parameters, updated
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials.managed_accounts import check_unmanaged, manage, release
 from holdfast.core.plugin.helpers.import_paths import import_path
+from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import UNCONFIRMED
 from holdfast.core.plugin.records import find, save

@@ -17,22 +17,14 @@ from typing import Annotated, Self
 import msgspec
 
 from holdfast.common.random_text import random_text
-from holdfast.core.plugin import (
-    Boolean,
-    Duration,
-    HandlerContext,
-    Integer,
-    StorageView,
-    Text,
-    Texts,
-    deleted_connections,
-)
+from holdfast.core.plugin import Boolean, Duration, HandlerContext, Integer, StorageView, Text, Texts
 from holdfast.core.plugin.declared import Stored, no_effect
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import Defaulted
+from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials.root_settings import DisableRotation
 from holdfast.core.plugin.helpers.credentials.rotation import Rotated
 from holdfast.core.plugin.helpers.ldap import LdapEndpoint
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, Format

@@ -8,11 +8,11 @@ from typing import Any
 
 import msgspec
 
-from holdfast.core.plugin import StorageView, left_in_place
-from holdfast.core.plugin.error_kinds import EXPLAINED
-from holdfast.core.plugin.helpers import compatibility
+from holdfast.core.plugin import StorageView
+from holdfast.core.plugin.helpers import compatibility, left_in_place
 from holdfast.core.plugin.helpers.credentials import issuing_server
 from holdfast.core.plugin.helpers.due_index import AGAIN_S
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.obligations import Obligation, ObligationStore
 from holdfast.core.plugin.records import find

@@ -20,11 +20,11 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.credentials import intents, static_roles
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, Threads
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.ldap.client import LdapClient
 from holdfast.engines.ldap.ldif import normalize_dn
 from holdfast.engines.ldap.records import (

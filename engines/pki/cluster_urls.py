@@ -7,8 +7,8 @@ from collections.abc import Mapping
 import msgspec
 
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Response, StorageView, Text
+from holdfast.core.plugin.internal.replicas import is_secondary
 from holdfast.core.plugin.local_storage import local_storage
-from holdfast.core.plugin.replicas import is_secondary
 from holdfast.engines.pki import records
 from holdfast.engines.pki.records import Record
 

@@ -19,7 +19,7 @@ from holdfast.core.plugin import (
     StorageView,
     Texts,
 )
-from holdfast.core.plugin.times import go_duration
+from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuance.issuance_steps import URLS, check_templates
 from holdfast.engines.pki.records import CrlSettings, Settings

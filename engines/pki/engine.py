@@ -22,15 +22,15 @@ from holdfast.core.plugin import (
     StorageView,
     Text,
 )
-from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, Hsm, NoHsm, destroy_leftover
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
-from holdfast.core.plugin.hooks import PeriodicStep
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.contract import Handler
+from holdfast.core.plugin.internal.hooks import PeriodicStep
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext

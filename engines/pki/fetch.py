@@ -12,10 +12,10 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from holdfast.core.plugin import HandlerContext, RawBody, Response, StorageView
-from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.contract import Handler
 from holdfast.core.plugin.names import paced, scan, scan_sorted, select_page
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuance.issuance_steps import authority_key_id

@@ -23,12 +23,12 @@ import msgspec
 from holdfast.core.plugin import Boolean, Duration, HandlerContext, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.declared import Stored, no_effect
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.helpers.times import go_duration
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded as decoded
 from holdfast.core.plugin.records import find as find
 from holdfast.core.plugin.records import save as save
-from holdfast.core.plugin.times import go_duration
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 USAGES = ("crl-signing", "issuing-certificates", "ocsp-signing", "read-only")

@@ -12,9 +12,9 @@ from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Object,
 from holdfast.core.plugin.forms import Objects
 from holdfast.core.plugin.helpers.crypto.x509_reader import names_of, parse_certificate
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding, encoding_levels, keys, records
 from holdfast.engines.pki.acme import jws
 from holdfast.engines.pki.acme import store as acme

@@ -14,8 +14,8 @@ import msgspec
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Response, StorageView
 from holdfast.core.plugin.declared import parameters, response, updated
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.plugin.walking import walk
 from holdfast.engines.pki import effects, records
 from holdfast.engines.pki.acme import accounts

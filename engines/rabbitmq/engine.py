@@ -29,19 +29,19 @@ from holdfast.core.plugin import (
     SideEffect,
     StorageView,
     Text,
-    deleted_connections,
 )
 from holdfast.core.plugin.declared import updated
 from holdfast.core.plugin.diagnostics import Finding, risk_findings
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import JsonText
+from holdfast.core.plugin.helpers import deleted_connections
 from holdfast.core.plugin.helpers.credentials import issuing_server, usernames
 from holdfast.core.plugin.helpers.http_json import check_http_url, trust_of
 from holdfast.core.plugin.helpers.trusted_certificates import check_trusted
+from holdfast.core.plugin.internal.probes import Probe
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext, RenewalRejected, limit_renewal
 from holdfast.core.plugin.presentation import PASSWORD_POLICY, UNCONFIRMED, EnginePresentation, Format, masked, unmasked
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, Deadline, SideEffectContext, Threads
 from holdfast.engines.rabbitmq.client import Connection, RabbitmqClient, Role

@@ -15,7 +15,7 @@ from datetime import datetime
 import msgspec
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.merging import creation_time
+from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save

@@ -28,7 +28,6 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.declared import response
 from holdfast.core.plugin.diagnostics import Finding, risk_findings, stored_records
 from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
@@ -36,7 +35,8 @@ from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.unmatchable import unmatchable
-from holdfast.core.plugin.inventory import Inventory, StoredObjects, from_response
+from holdfast.core.plugin.internal.context import run_without_thread
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects, from_response
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.presentation import UNCONFIRMED, EnginePresentation, Format, masked, unmasked

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 import msgspec
 
 from holdfast.core.plugin import FeatureLevel
-from holdfast.core.plugin.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.ssh import authorities
 from holdfast.engines.ssh.authorities import Authority

@@ -29,7 +29,7 @@ from holdfast.core.plugin import (
 from holdfast.core.plugin.bad_records import undecodable
 from holdfast.core.plugin.folder import Folder
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name, from_url, secret_of
-from holdfast.core.plugin.merging import creation_time
+from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.presentation import CREATES_ONLY, STORES_NOTHING, EnginePresentation, masked, unmasked
 from holdfast.engines.totp.merging import MERGE_RULES
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

@@ -6,7 +6,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from holdfast.core.plugin.helpers.crypto.totp import Key
-from holdfast.core.plugin.merging import Histories, Merge, MergeRule, Step, split_by_name
+from holdfast.core.plugin.internal.merging import Histories, Merge, MergeRule, Step, split_by_name
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import AlreadyExists
 

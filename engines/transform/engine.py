@@ -25,7 +25,7 @@ from holdfast.core.plugin.effects import Effect, vault_routes, with_effects
 from holdfast.core.plugin.forms import Metadata, matches
 from holdfast.core.plugin.helpers.batches import with_batch
 from holdfast.core.plugin.helpers.due_index import AGAIN_S, DUE, due_at, first_due
-from holdfast.core.plugin.merging import creation_time
+from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import all_names, scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Capture, EnginePresentation, Reference, masked, unmasked

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.helpers.due_index import DUE, due_at
-from holdfast.core.plugin.merging import (
+from holdfast.core.plugin.internal.merging import (
     ChangedObject,
     Histories,
     Merge,

@@ -19,10 +19,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
 from holdfast.common import json_codec
 from holdfast.core.plugin import MALFORMED
-from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.helpers.crypto import private_keys
 from holdfast.core.plugin.helpers.crypto.key_attributes import Attributes
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.key_types import (
     CURVES,

@@ -23,8 +23,8 @@ from cryptography.hazmat.primitives.hpke import AEAD, KDF, KEM, Suite
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from holdfast.core.plugin import Compute
-from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, UNSUITABLE_KEY
 from holdfast.core.plugin.helpers.crypto.jose import is_oaep
+from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, UNSUITABLE_KEY
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
 from holdfast.engines.transit.keyring import Key, Material, Version
 from holdfast.proto.errors import InvalidArgument

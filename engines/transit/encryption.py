@@ -10,11 +10,11 @@ from dataclasses import replace
 from typing import Any
 
 from holdfast.core.plugin import Base64, Boolean, Field, HandlerContext, Integer, Operation, Response, StorageView, Text
-from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.fields import NotNull, not_null
 from holdfast.core.plugin.helpers.batches import PARTIAL_FAILURE, answer, answer_with_status, with_batch
 from holdfast.core.plugin.helpers.crypto import key_attributes as attributes
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
 from holdfast.engines.transit import store
 from holdfast.engines.transit.ciphers import PADDINGS, Cipher, check_context, cipher
 from holdfast.engines.transit.deferred import deferred, used

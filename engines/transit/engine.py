@@ -6,14 +6,14 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from holdfast.core.plugin import Field, Operation, OperationSpec, PathSpec, StorageView
-from holdfast.core.plugin.contract import Handler
 from holdfast.core.plugin.effects import with_effects
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm, NoHsm
 from holdfast.core.plugin.helpers.crypto.jose import USE
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS
 from holdfast.core.plugin.helpers.soft_delete import RULES_PATH
 from holdfast.core.plugin.helpers.tool_paths import tool_paths
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.contract import Handler
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import CREATES_ONLY, UNCONFIRMED, Capture, Reference

@@ -15,9 +15,9 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import Base64, Boolean, HandlerContext, Integer, Response, StorageView, Text
-from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.transit import backup_format as backup
 from holdfast.engines.transit import effects, store

@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives import hashes, keywrap
 from cryptography.hazmat.primitives.asymmetric import padding
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE, UNSUITABLE_KEY
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE, UNSUITABLE_KEY
 from holdfast.engines.transit import store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import cbc_key

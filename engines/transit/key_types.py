@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, mlkem, rsa
 
 from holdfast.core.plugin import Generate, Text
-from holdfast.core.plugin.error_kinds import UNDECODABLE, UNSUITABLE_KEY
 from holdfast.core.plugin.helpers.crypto import private_keys
+from holdfast.core.plugin.internal.error_kinds import UNDECODABLE, UNSUITABLE_KEY
 from holdfast.proto.errors import InvalidArgument
 
 HMAC_BYTES_MIN, HMAC_BYTES_MAX = 32, 512

@@ -6,11 +6,11 @@ import base64
 from typing import Any
 
 from holdfast.core.plugin import Boolean, Duration, FeatureLevel, HandlerContext, Integer, Response, StorageView, Text
-from holdfast.core.plugin.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.crypto.hsm import Hsm
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER
 from holdfast.core.plugin.names import names_in
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.transit import soft_delete, store
 from holdfast.engines.transit.certificates import chain_pem
 from holdfast.engines.transit.ciphers import signing_seed

@@ -13,8 +13,9 @@ from holdfast.core.plugin import StorageView, records
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER, label_of
 from holdfast.core.plugin.helpers.crypto.key_attributes import OPERATIONS, Attributes
 from holdfast.core.plugin.helpers.hour_index import entry_at
+from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
 from holdfast.core.plugin.helpers.soft_delete import rules
-from holdfast.core.plugin.merging import (
+from holdfast.core.plugin.internal.merging import (
     ChangedObject,
     Histories,
     Merge,
@@ -22,7 +23,6 @@ from holdfast.core.plugin.merging import (
     Step,
     group_with_ids,
 )
-from holdfast.core.plugin.mount_keys import mount_key_rule
 from holdfast.core.plugin.names import paced
 from holdfast.engines.transit import store
 from holdfast.engines.transit.key_creation import check_restorable, generate_version, new_id, with_separate_cbc

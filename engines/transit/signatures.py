@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 
 from holdfast.core.plugin import Text
-from holdfast.core.plugin.error_kinds import UNSUITABLE_KEY
 from holdfast.core.plugin.helpers.crypto.jose import from_jws, to_jws
+from holdfast.core.plugin.internal.error_kinds import UNSUITABLE_KEY
 from holdfast.engines.transit.key_types import Family, KeyType, private_key, public_key
 from holdfast.proto.errors import InvalidArgument
 

@@ -23,13 +23,13 @@ import msgspec
 from holdfast.core.plugin import MALFORMED, StorageView, records
 from holdfast.core.plugin.attention import read_briefly
 from holdfast.core.plugin.bad_records import MissingRecord, NewerRecord, undecodable
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.core.plugin.helpers.hour_index import entry_at
+from holdfast.core.plugin.helpers.mount_keys import load_adopted_keys
 from holdfast.core.plugin.helpers.soft_delete import check_unprotected, rules
-from holdfast.core.plugin.mount_keys import load_adopted_keys
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
+from holdfast.core.plugin.internal.needs import HsmKey
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.transit.keyring import Key, Material
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 

@@ -11,7 +11,7 @@ import msgspec
 
 import holdfast
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.request import Response
 
 API_VERSION = "1.21.0"

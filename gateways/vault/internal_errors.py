@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from holdfast.core.mounts.resolved_route import ResolvedRoute, Routes
 from holdfast.core.pipeline.failures import FAILED_IN
-from holdfast.core.plugin.error_kinds import (
+from holdfast.core.plugin.internal.error_kinds import (
     MISSING_PARAMETER,
     MISSING_PREREQUISITE,
     NULL_PARAMETER,

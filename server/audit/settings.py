@@ -20,7 +20,7 @@ from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import DeclaredDevice
-from holdfast.core.plugin.audit_device import AuditDeviceType, WritesLogFile
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType, WritesLogFile
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.config import AuditDeviceSettings, AuditSettings, ConfigError, NodeConfig, client_listeners
 from holdfast.server.replication import recovery_log

@@ -16,7 +16,7 @@ import msgspec
 from holdfast.auth.cert import bindings
 from holdfast.auth.common.rejections import LoginRejected
 from holdfast.core.plugin import HandlerContext, PathSpec, StorageView
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 
 
 class VerifyingMethod:

@@ -18,7 +18,7 @@ from prometheus_client.registry import Collector
 
 from holdfast.cluster.peer.tls import ca_names
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.proto.errors import HoldfastError
 from holdfast.server.config import ConfigError, NodeConfig, client_listeners
 from holdfast.server.configuration import preflight

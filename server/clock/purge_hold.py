@@ -14,7 +14,7 @@ import msgspec
 import structlog
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.plugin.times import go_duration
+from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.proto.errors import FailedPrecondition, StorageFailed
 from holdfast.server.certificates.pki import replace_file
 from holdfast.storage.decoding import MALFORMED

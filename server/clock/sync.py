@@ -15,7 +15,7 @@ from holdfast.cluster.beat import until_beat_s
 from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.consensus import Consensus
-from holdfast.core.plugin.times import go_duration
+from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.proto.errors import HoldfastError, NotLeader, Unavailable, Unimplemented
 from holdfast.server.clock.agreement import AGREEMENT_S, Agreement, ClockAgreement
 from holdfast.server.clock.purge_hold import Hold, PurgeHold

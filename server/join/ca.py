@@ -10,8 +10,8 @@ from cryptography import x509
 from holdfast.cluster.raft.consensus import Member
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Field, Text
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.certificates.pki import Authority
 from holdfast.server.join import join_token

@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.fields import Boolean, Duration, Field, Text
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import all_names
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.times import rfc3339
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Overloaded, PermissionDenied
 from holdfast.server.certificates.pki import NODE_DAYS
 from holdfast.server.config import parse_address

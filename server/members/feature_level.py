@@ -17,7 +17,7 @@ from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import Conflict, FailedPrecondition, HoldfastError, InvalidArgument, Unimplemented
 from holdfast.server.members.member_version import query_supported_level
 from holdfast.server.sys import sys_mount

@@ -11,8 +11,8 @@ from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
-from holdfast.core.plugin.times import rfc3339
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.transaction import Transaction
 

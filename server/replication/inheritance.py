@@ -14,7 +14,7 @@ from holdfast.core.audit.devices import AuditDevices, chain_key, enabled_devices
 from holdfast.core.audit.engine import untested_warnings
 from holdfast.core.audit.hashing import KEY_PATH
 from holdfast.core.audit.table import Device
-from holdfast.core.plugin.audit_device import chain_mac
+from holdfast.core.plugin.internal.audit_device import chain_mac
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.server.settings.scopes import CLUSTER_SETTINGS, find_differing
 from holdfast.storage.barrier import Barrier

@@ -21,9 +21,9 @@ from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
 from holdfast.core.plugin import OperationSpec, PathSpec, Response, Text
-from holdfast.core.plugin.contract import node_operation
 from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.node_actions import OPERATION_TOKEN, ActionContext, Guard, Run
+from holdfast.core.plugin.internal.contract import node_operation
+from holdfast.core.plugin.internal.node_actions import OPERATION_TOKEN, ActionContext, Guard, Run
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.proto.errors import AuditFailed, HoldfastError, PermissionDenied
 from holdfast.server.replication.recovery_log import RecoveryLog

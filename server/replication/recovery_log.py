@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.proto.errors import AuditFailed
 from holdfast.storage.folder import sync_folder
 

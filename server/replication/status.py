@@ -14,7 +14,7 @@ from holdfast.cluster.replication.promotion_wait import PromotionWait
 from holdfast.cluster.replication.records import Mode, ReplicationState, Role, Secondary, Site
 from holdfast.cluster.replication.replication import Replication
 from holdfast.cluster.runtime import Runtime
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.gateways.common.health import PrimaryHealth
 from holdfast.server.replication.readiness import Readiness
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from holdfast.cluster.seal.providers import credentials
 from holdfast.core.plugin.helpers.credentials.node_identity import needs_google_sdk
-from holdfast.core.plugin.needs import Library
+from holdfast.core.plugin.internal.needs import Library
 from holdfast.server.config import NodeConfig
 from holdfast.server.requirements.host import Unmet, check_library
 

@@ -10,8 +10,8 @@ import msgspec
 
 from holdfast.cluster.hsm.processes import Hsm
 from holdfast.core.binary.host.process import Settings, find_problem
-from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.needs import HsmKey, Library, Need, PluginFile, PythonPlugin
+from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin.internal.needs import HsmKey, Library, Need, PluginFile, PythonPlugin
 from holdfast.proto.errors import HoldfastError
 
 

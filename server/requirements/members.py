@@ -12,7 +12,7 @@ from holdfast.cluster.peer.calls import PeerCalls
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin.diagnostics import Finding
-from holdfast.core.plugin.needs import Need
+from holdfast.core.plugin.internal.needs import Need
 from holdfast.proto.errors import HoldfastError, Sealed, Unimplemented
 from holdfast.server.members.forwarding import call_member
 from holdfast.server.requirements.host import Host, Unmet

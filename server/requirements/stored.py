@@ -11,11 +11,11 @@ from holdfast.core.binary.host import catalog
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.mounts.table import Mount, mount_table
 from holdfast.core.namespaces.table import stored_namespaces
-from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.hooks import resolve_hooks
-from holdfast.core.plugin.inventory import NO_INVENTORY, StoredObjects
+from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin.internal.hooks import resolve_hooks
+from holdfast.core.plugin.internal.inventory import NO_INVENTORY, StoredObjects
+from holdfast.core.plugin.internal.needs import Need, PluginFile, PythonPlugin
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.needs import Need, PluginFile, PythonPlugin
 from holdfast.core.plugin.records import find
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import NotFound

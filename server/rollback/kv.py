@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from holdfast.common import json_codec
 from holdfast.common.content_digest import changed_fields, content_digest
 from holdfast.common.kv_paths import VAULT_ROUTES
-from holdfast.core.plugin.times import go_duration
+from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.engines.kv import records
 from holdfast.engines.kv.rotation.state import load_rotation
 from holdfast.engines.kv.secret import DEFAULT_ATTRIBUTES, MAX_VERSIONS_DEFAULT, Secret

@@ -24,7 +24,7 @@ from holdfast.core.mounts.system import system_mounts
 from holdfast.core.mounts.table import Kind, Mount, MountTable, find_mount_table
 from holdfast.core.pipeline.contexts import view_of
 from holdfast.core.plugin import Caller, Field, HandlerContext, Operation, PathSpec, StorageView
-from holdfast.core.plugin.hooks import hooks_by_type
+from holdfast.core.plugin.internal.hooks import hooks_by_type
 from holdfast.core.plugin.names import scan
 from holdfast.core.policy.engine import policy_mounts
 from holdfast.core.policy.passwords import password_mounts

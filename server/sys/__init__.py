@@ -10,8 +10,8 @@ from dataclasses import dataclass
 
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import HandlerContext, PathSpec, StorageView
-from holdfast.core.plugin.contract import ActionContext
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.internal.contract import ActionContext
 
 Diagnose = Callable[[HandlerContext, StorageView], AsyncIterator[Finding]]
 

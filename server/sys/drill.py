@@ -12,7 +12,7 @@ from holdfast.cluster.drill import DRILL_KEY, in_drill, read_drill
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.server.sys import sys_mount
 from holdfast.storage.batch import Batch
 

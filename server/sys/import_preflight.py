@@ -28,11 +28,11 @@ from holdfast.core.mounts.scope import ROOT
 from holdfast.core.outbound.attempts import is_caused_by
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin import HandlerContext, Object, Operation, PathSpec, Response, Text, Texts
-from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.fields import parse
 from holdfast.core.plugin.forms import Options
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, Threads
 from holdfast.core.shares.queue import NODE
 from holdfast.core.tokens import ROOT_POLICY

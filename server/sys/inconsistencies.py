@@ -18,8 +18,8 @@ from holdfast.core.inconsistencies import repairs, reports
 from holdfast.core.inconsistencies.descriptions import locate, related_records, remedy
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Field, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.node_actions import ActionContext, Guard, Run
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.node_actions import ActionContext, Guard, Run
 from holdfast.engines.kv.attention import index_repaired
 from holdfast.engines.kv.restore.snapshots import Snapshots, reading_snapshot
 from holdfast.proto.errors import Conflict, FailedPrecondition

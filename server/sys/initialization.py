@@ -14,7 +14,7 @@ from holdfast.cluster.seal.initialize import Initialization, split_counts
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, Recipients, validate_recipients
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.core.plugin import Integer, Response, Text, Texts
-from holdfast.core.plugin.contract import ActionContext
+from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

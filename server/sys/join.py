@@ -15,7 +15,7 @@ from holdfast.cluster.raft.consensus import Consensus, Member
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.request import Request
 from holdfast.proto.errors import (
     AlreadyExists,

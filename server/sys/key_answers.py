@@ -15,7 +15,7 @@ from holdfast.common.openpgp import dearmor
 from holdfast.core.plugin import (
     Response,
 )
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.tokens import TOKEN_CHARS
 
 

@@ -36,10 +36,10 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.helpers.times import go_duration
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.times import go_duration
 from holdfast.core.tokens import TOKEN_CHARS
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument

@@ -15,8 +15,8 @@ from holdfast.cluster.raft.consensus import Consensus, ConsensusStatus, PeerProg
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.server.members.member_status import MemberStatus
 from holdfast.server.sys import LikeVault, never_like_vault, sys_mount
 

@@ -12,8 +12,8 @@ import msgspec
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, RawBody, Response, Text
-from holdfast.core.plugin.contract import ActionContext, node_operation
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.proto.errors import InvalidArgument, NotFound
 from holdfast.server.config import NodeConfig, default_ttl_s, longest_ttl_s

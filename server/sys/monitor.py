@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.core.plugin.presentation import NO_FORM
 from holdfast.server.sys import sys_mount
 from holdfast.server.telemetry.log_lines import FORMATS, LineHandler, LineSink

@@ -19,8 +19,8 @@ from holdfast.cluster.seal.providers.records import ProviderRecord
 from holdfast.cluster.seal.providers.wraps import ProviderWraps, Spec
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Integer, Object, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, node_operation
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import HoldfastError, InvalidArgument
 from holdfast.server.members.forwarding import call_member
 from holdfast.server.seal.provider_enrolment import ProviderEnrolment

@@ -8,7 +8,7 @@ from functools import partial
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.node_actions import ActionContext, Guard
+from holdfast.core.plugin.internal.node_actions import ActionContext, Guard
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.clock.agreement import Agreement
 from holdfast.server.clock.purge_hold import PurgeHold

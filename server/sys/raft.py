@@ -13,9 +13,9 @@ from holdfast.cluster.raft.consensus import Consensus, Member, PeerProgress
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Duration, Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.fields import nulls_as_empty
-from holdfast.core.plugin.times import go_duration, rfc3339_of
+from holdfast.core.plugin.helpers.times import go_duration, rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
 from holdfast.server.join.fields import address_of, node_id_of
 from holdfast.server.service.members import MemberHealth, check_ready_voter_remains

@@ -16,9 +16,9 @@ from holdfast.core.audit.engine import DEVICE_FIELDS, check_feature_level, untes
 from holdfast.core.audit.hashing import KEY_PATH
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.audit_device import chain_mac
-from holdfast.core.plugin.contract import ActionContext
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.audit_device import chain_mac
+from holdfast.core.plugin.internal.contract import ActionContext
 from holdfast.proto.errors import Conflict, FailedPrecondition, InvalidArgument, NotFound
 from holdfast.server.replication.operation_token import OperationTokens
 from holdfast.server.sys import sys_mount

@@ -29,9 +29,9 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
-from holdfast.core.plugin.node_actions import OPERATION_TOKEN
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
+from holdfast.core.plugin.internal.node_actions import OPERATION_TOKEN
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.replication import secondary_token

@@ -9,8 +9,8 @@ import msgspec
 from holdfast.cluster.snapshot.safety_copies import SafetyCopies
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, node_operation
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.server.sys import sys_mount
 
 SKIP = {"skip_safety_copy": Boolean("Replace the data without saving a safety copy of it first.", default=False)}

@@ -26,8 +26,8 @@ from holdfast.cluster.snapshot.copies import KEYS_RESTORED
 from holdfast.core.imports.state import Phase
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
-from holdfast.core.plugin.times import rfc3339_of
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.gateways.common.health import HealthReport, HealthState
 from holdfast.proto import unseal_keys
 from holdfast.proto.errors import InvalidArgument

@@ -10,7 +10,7 @@ from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.gateways.common.health import SERVING_STATES, HealthReport
 from holdfast.proto.errors import Fatal, HoldfastError
 from holdfast.server.members.forwarding import call_member

@@ -12,9 +12,9 @@ import msgspec
 from holdfast.cluster.snapshot.restore import Restorer
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin import Boolean, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.core.plugin.presentation import NO_FORM
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.proto.errors import FailedPrecondition, NotFound, Unimplemented
 from holdfast.server.snapshots.schedule import SnapshotSchedule
 from holdfast.server.sys import sys_mount

@@ -14,7 +14,7 @@ import msgspec
 from holdfast.cluster.seal.generate_root import GenerateRoot
 from holdfast.cluster.seal.recipients import KEY_CHARS_MAX, validate_recipients
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.plugin.presentation import Format
 from holdfast.gateways.common.limits import SHARE_CHARS_MAX
 from holdfast.server.sys.key_answers import encode_token, generate_root_response

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from holdfast.cluster.replication.replication import Replication
 from holdfast.core.merge.planning import NEW_NAME
 from holdfast.core.plugin import Boolean, Field, Integer, Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import InvalidArgument, Unavailable
 from holdfast.server.replication.unsent.service import LISTED_MAX, UnsentChanges
 

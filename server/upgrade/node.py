@@ -11,7 +11,7 @@ from typing import Any, Protocol, cast
 from holdfast.cluster.seal.providers.declarations import read_declarations
 from holdfast.common.durations import parse_seconds
 from holdfast.core.audit import table
-from holdfast.core.plugin.audit_device import AuditDeviceType
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType
 from holdfast.proto.errors import HoldfastError
 from holdfast.server import config_file, vault_config
 from holdfast.server.audit import settings as audit_settings

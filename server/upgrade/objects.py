@@ -12,9 +12,9 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.conformance.memory import MemoryView
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, resolve_hooks
-from holdfast.core.plugin.inventory import StoredObjects
-from holdfast.core.plugin.needs import Library, Need
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, resolve_hooks
+from holdfast.core.plugin.internal.inventory import StoredObjects
+from holdfast.core.plugin.internal.needs import Library, Need
 from holdfast.core.plugin.records import Record, save
 from holdfast.core.policy import rules
 from holdfast.core.policy.engine import diagnose_rules

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from holdfast.common.durations import parse_seconds
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.server.config import GRACE_ELECTION_TIMEOUTS, LOG_ALIASES, LONGEST_TTL_S_MAX, SealSettings, format_address
 from holdfast.server.vault_config.audit import read_audit
 from holdfast.server.vault_config.initialize import read_initialize

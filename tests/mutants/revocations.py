@@ -10,7 +10,7 @@ MUTANTS = (
     Mutant(
         "revocation_loses_its_connection",
         "the users of a deleted connection can never be dropped",
-        Edit("core/plugin/deleted_connections.py", "retain", "await view.get(path)", "None"),
+        Edit("core/plugin/helpers/deleted_connections.py", "retain", "await view.get(path)", "None"),
         (f"{_CONNECTIONS}teardown_in_terraforms_order_drops_the_user",),
     ),
     Mutant(

@@ -14,7 +14,7 @@ from support.races.world import Place, World
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MountTable
 from holdfast.core.pipeline.remote import RemoteCommitter
-from holdfast.core.plugin.catalog import Plugin
+from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.request import Operation
 from holdfast.engines.kv import KvEngine
 from holdfast.proto.errors import HoldfastError

@@ -31,7 +31,7 @@ from holdfast.core.network.guard import NetworkGuard
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.policy import Policy
 from holdfast.core.quotas.leases import LeaseQuotas
 from holdfast.core.quotas.limiter import RateLimiter

@@ -9,7 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from holdfast.core.mounts.scope import ROOT
-from holdfast.core.plugin.context import StorageView
+from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.records import decoded, find, save
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

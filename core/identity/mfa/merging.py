@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from msgspec.structs import replace
 
 from holdfast.core.identity.mfa.factors import Factor
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded, find, save
 

@@ -27,10 +27,10 @@ from holdfast.core.plugin import (
     Response,
     StorageView,
     Text,
-    legacy_markers,
 )
 from holdfast.core.plugin.helpers.crypto.totp import ALGORITHMS, Key, check_name
-from holdfast.core.plugin.merging import creation_time
+from holdfast.core.plugin.internal import legacy_markers
+from holdfast.core.plugin.internal.merging import creation_time
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.presentation import EDITS_ONLY, ENTITY_ID, MFA_METHOD, Capture, Presentation
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument, NotFound

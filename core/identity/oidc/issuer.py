@@ -12,8 +12,8 @@ from holdfast.core.identity.oidc.records import DEFAULT, Store
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.plugin import HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.internal.replicas import is_secondary
 from holdfast.core.plugin.names import all_names
-from holdfast.core.plugin.replicas import is_secondary
 from holdfast.core.vault_mode.state import is_vault_mode
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.transaction import Transaction

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from holdfast.core.identity.oidc import signing
 from holdfast.core.identity.oidc.records import DEFAULT, Client, Key, SigningKey, decode
-from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
-from holdfast.core.plugin.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.proto.errors import AlreadyExists
 
 _FOLDER = "oidc/key/"

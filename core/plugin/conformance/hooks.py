@@ -23,9 +23,9 @@ from holdfast.core.plugin.conformance.trial import (
     Trial,
     run_side_effect,
 )
-from holdfast.core.plugin.contract import Engine
 from holdfast.core.plugin.fields import DURATION_S_MAX
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.contract import Engine
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.core.plugin.leasing import PRIVATE_BYTES_MAX, LeaseContext
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.request import NewLease

@@ -31,8 +31,8 @@ from holdfast.core.plugin.conformance.hooks import Hooks
 from holdfast.core.plugin.conformance.memory import MemoryView, NothingElse
 from holdfast.core.plugin.conformance.shown import loggable_text, strings
 from holdfast.core.plugin.conformance.trial import LATER, NotConforming, Run, Sample, Trial, leave_empty
-from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec
 from holdfast.core.plugin.fields import parse
+from holdfast.core.plugin.internal.contract import Engine, HandlerContext, OperationSpec
 from holdfast.core.request import Operation
 from holdfast.proto.errors import Corruption, Fatal, HoldfastError, InvalidArgument
 

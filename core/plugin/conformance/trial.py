@@ -16,12 +16,12 @@ import msgspec
 from holdfast.common import json_codec
 from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.pipeline.deadline import Deadline
-from holdfast.core.plugin.aliases import field_aliases
 from holdfast.core.plugin.conformance.memory import MemoryView
-from holdfast.core.plugin.context import inline
-from holdfast.core.plugin.contract import Engine, HandlerContext, OperationSpec, PathSpec
 from holdfast.core.plugin.fields import parse
-from holdfast.core.plugin.generation import Generate, Generations
+from holdfast.core.plugin.internal.aliases import field_aliases
+from holdfast.core.plugin.internal.context import inline
+from holdfast.core.plugin.internal.contract import Engine, HandlerContext, OperationSpec, PathSpec
+from holdfast.core.plugin.internal.generation import Generate, Generations
 from holdfast.core.plugin.side_effects import (
     SIDE_EFFECT_S,
     NothingDone,

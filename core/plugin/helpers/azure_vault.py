@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol
 
-from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.fields import Boolean
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel
 from holdfast.storage.view import View

@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from holdfast.core.plugin import Field, Integer, Response, Text
-from holdfast.core.plugin.error_kinds import UNDECODABLE
 from holdfast.core.plugin.fields import parse, schema_of
+from holdfast.core.plugin.internal.error_kinds import UNDECODABLE
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 
 ITEMS_MAX = 10_000

@@ -11,8 +11,8 @@ from holdfast.core.outbound.caller import current_caller
 from holdfast.core.outbound.resources import resources
 from holdfast.core.outbound.slow_steps import NEVER
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.contract import StorageView
 from holdfast.core.plugin.helpers.due_index import DUE, Step, do_due, due_slots, first_due
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import Fatal
 from holdfast.storage.view import View, transaction_of

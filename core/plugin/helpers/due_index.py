@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping
 import structlog
 
 from holdfast.common.clock import is_ahead
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import scan, sorted_names
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import NothingDone

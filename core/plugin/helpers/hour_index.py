@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from datetime import datetime
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import scan, sorted_names
 from holdfast.core.plugin.periodic import PeriodicContext
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from holdfast.common import insecure
-from holdfast.core.plugin.contract import Caller
+from holdfast.core.plugin.internal.contract import Caller
 from holdfast.core.policy import templates
 from holdfast.proto.errors import InvalidArgument
 

@@ -23,11 +23,11 @@ from holdfast.core.outbound.destinations import Outcome, url_address
 from holdfast.core.outbound.failures import transport_error
 from holdfast.core.outbound.sockets import open_for_caller
 from holdfast.core.outbound.tls_contexts import TlsSettings, create_context, shared_context
-from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.declared import Written, no_effect, updated
 from holdfast.core.plugin.fields import Boolean, Duration, Text
 from holdfast.core.plugin.forms import Defaulted
 from holdfast.core.plugin.helpers.http_json import split, trust_of
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.core.plugin.presentation import Format
 from holdfast.proto.errors import InvalidArgument, NotAttempted, Rejected, Unavailable, Unreachable
 from holdfast.storage import compatibility

@@ -6,9 +6,9 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.fields import Boolean, Integer
 from holdfast.core.plugin.helpers.azure_vault import AZURE_VAULT, change_settings
+from holdfast.core.plugin.internal.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.storage.decoding import decode_record

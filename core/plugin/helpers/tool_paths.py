@@ -7,8 +7,8 @@ import hashlib
 from collections.abc import Mapping
 from functools import partial
 
-from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.plugin.fields import Base64, Field, Integer, NotNull, Text
+from holdfast.core.plugin.internal.contract import HandlerContext, OperationSpec, PathSpec, StorageView
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import InvalidArgument
 

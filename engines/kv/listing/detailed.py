@@ -8,8 +8,8 @@ from functools import partial
 from typing import Any
 
 from holdfast.core.plugin import Boolean, HandlerContext, Operation, Response, StorageView
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import paced, select_page
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.kv.details import details_in_list
 from holdfast.engines.kv.last_access import last_access_date
 from holdfast.engines.kv.listing.names import Lister, NameFilter

@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from typing import NamedTuple
 
 from holdfast.core.plugin import StorageView, Text
-from holdfast.core.plugin.context import EntryFilter
+from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.proto.errors import InvalidArgument
 
 AFTER = Text("The value of `next` in the previous response.", bytes_max=2048)

@@ -8,8 +8,8 @@ from functools import partial
 from typing import NamedTuple
 
 from holdfast.core.plugin import HandlerContext, Operation, Response, StorageView
-from holdfast.core.plugin.context import EntryFilter
 from holdfast.core.plugin.effects import Check, Effect
+from holdfast.core.plugin.internal.context import EntryFilter
 from holdfast.core.plugin.names import scan, scan_sorted, select_names, select_page
 from holdfast.core.plugin.walking import scan_tree
 from holdfast.proto.errors import NotFound

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from holdfast.common.times import InvalidTime, parse_time
 from holdfast.core.mounts import tuning
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Object, Operation, Response, StorageView, Text
-from holdfast.core.plugin.delegation import Delegate
-from holdfast.core.plugin.moments import Moment, read_moment
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.moments import Moment, read_moment
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.delegation import Delegate
 from holdfast.engines.kv.bulk import (
     PAGE,
     SECRETS_MAX,

@@ -7,9 +7,9 @@ from datetime import datetime
 from typing import Any
 
 from holdfast.core.plugin import HandlerContext, Operation, StorageView
-from holdfast.core.plugin.delegation import Delegate
 from holdfast.core.plugin.helpers import compatibility
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.delegation import Delegate
 from holdfast.engines.kv.bulk import (
     KvMount,
     Result,

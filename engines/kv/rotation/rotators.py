@@ -14,9 +14,9 @@ import msgspec
 
 from holdfast.core.plugin import Duration, Field, HandlerContext, Response, StorageView, Text, Texts
 from holdfast.core.plugin.helpers.http_json import check_url, trust_of
-from holdfast.core.plugin.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.inventory import Inventory, StoredObjects
+from holdfast.core.plugin.internal.needs import PSYCOPG, PYMYSQL
 from holdfast.core.plugin.names import names_in
-from holdfast.core.plugin.needs import PSYCOPG, PYMYSQL
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import find, save
 from holdfast.proto.errors import InvalidArgument, NotFound

@@ -19,10 +19,10 @@ import msgspec
 from holdfast.core.plugin import Boolean, Field, HandlerContext, Integer, Response, StorageView, Text
 from holdfast.core.plugin.helpers.credentials import intents, schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.presentation import Reference
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.requester import Requester, requester_of
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.kv.records import load, load_for_update, not_found, store
 from holdfast.engines.kv.rotation.rotators import find_rotator
 from holdfast.engines.kv.rotation.transit_keys import check_key_access, digest_of

@@ -9,9 +9,9 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import Attempt
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import jws, store
 from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse, account_of, directory_name

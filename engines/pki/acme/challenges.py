@@ -14,10 +14,10 @@ import msgspec
 
 from holdfast.core.plugin import SideEffect, StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import SIDE_EFFECT_S, SideEffectContext
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.acme import accounts, nonces, orders, store
 from holdfast.engines.pki.acme.directory import AcmeRequest, AcmeResponse, account_of

@@ -9,8 +9,8 @@ import msgspec
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.helpers.times import rfc3339_of
 from holdfast.core.plugin.names import names_in, paced
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.acme import store
 from holdfast.engines.pki.acme.directory import account_of

@@ -12,7 +12,7 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import Caller, FeatureLevel, StorageView
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki.acme import accounts, jws, store

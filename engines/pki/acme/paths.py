@@ -22,8 +22,8 @@ from holdfast.core.plugin import (
     Text,
     Texts,
 )
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.forms import Networks
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.names import PAGING
 from holdfast.core.plugin.presentation import EDITS_ONLY, NO_FORM, Reference
 from holdfast.engines.pki import records

@@ -10,9 +10,9 @@ import msgspec
 from cryptography import x509
 
 from holdfast.core.plugin import Boolean, Duration, Field, HandlerContext, NewLease, Response, StorageView, Text
-from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.presentation import Format
 from holdfast.engines.pki import cluster_urls, keys, records
 from holdfast.engines.pki import encoding as forms

@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 
 from holdfast.core.plugin import Field, HandlerContext, Response, StorageView, Text, Texts
-from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.folder import Folder
+from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.core.plugin.presentation import Format
 from holdfast.core.plugin.records import decoded
 from holdfast.engines.pki import encoding as forms

@@ -22,11 +22,11 @@ from holdfast.core.plugin import (
     Texts,
 )
 from holdfast.core.plugin.bad_records import MissingRecord
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import effects, encoding_levels, keys, records
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki.issuance.issuance_steps import URLS, check_templates

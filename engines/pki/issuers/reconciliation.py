@@ -15,9 +15,9 @@ import msgspec
 from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.internal.replicas import read_without_retries
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.periodic import PeriodicContext
-from holdfast.core.plugin.replicas import read_without_retries
 from holdfast.core.plugin.walking import walk
 from holdfast.engines.pki import encoding, records
 from holdfast.engines.pki.issuers import hierarchy

@@ -11,8 +11,8 @@ import msgspec
 
 from holdfast.core.plugin import HandlerContext, Response, StorageView
 from holdfast.core.plugin.forms import Objects
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.names import names_in, paced
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import records
 from holdfast.engines.pki.managed.fields import PERSON
 from holdfast.engines.pki.managed.model import Contacts, NamedIssuer, Person

@@ -11,9 +11,9 @@ import msgspec
 from holdfast.core.plugin import Boolean, Field, Integer, Text, Texts
 from holdfast.core.plugin.forms import Metadata
 from holdfast.core.plugin.helpers.soft_delete import Rules
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.plugin.helpers.version_ids import id_of
 from holdfast.core.plugin.presentation import Format, Reference
-from holdfast.core.plugin.times import rfc3339
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys
 from holdfast.engines.pki.managed.model import (

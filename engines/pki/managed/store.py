@@ -11,9 +11,9 @@ from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers import compatibility, version_ids
 from holdfast.core.plugin.helpers.crypto.hsm import label_of, mark_for_destruction
 from holdfast.core.plugin.helpers.hour_index import entry_at
-from holdfast.core.plugin.inventory import StoredObjects
+from holdfast.core.plugin.internal.inventory import StoredObjects
+from holdfast.core.plugin.internal.needs import HsmKey
 from holdfast.core.plugin.names import paced
-from holdfast.core.plugin.needs import HsmKey
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import records
 from holdfast.engines.pki.managed import withheld_keys

@@ -3,7 +3,7 @@
 See `core/merge/DESIGN.md`.
 """
 
-from holdfast.core.plugin.mount_keys import mount_key_rule
+from holdfast.core.plugin.helpers.mount_keys import mount_key_rule
 from holdfast.engines.pki.merging.issuers import ISSUERS
 from holdfast.engines.pki.merging.managed import MANAGED_CERTIFICATES
 from holdfast.engines.pki.merging.revocations import REVOCATIONS

@@ -11,7 +11,7 @@ from holdfast.core.plugin import StorageView
 from holdfast.core.plugin.bad_records import MissingRecord
 from holdfast.core.plugin.helpers.crypto.hsm import LEFTOVER
 from holdfast.core.plugin.helpers.soft_delete import rules
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step, group_with_ids
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step, group_with_ids
 from holdfast.engines.pki.managed import store, withheld_keys
 from holdfast.engines.pki.managed.model import IN_PROGRESS, ManagedCertificate, Version
 from holdfast.proto.errors import AlreadyExists

@@ -10,7 +10,7 @@ import msgspec
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin import HandlerContext, Response, StorageView
-from holdfast.core.plugin.replicas import RecordVersion, read_without_retries, version_of
+from holdfast.core.plugin.internal.replicas import RecordVersion, read_without_retries, version_of
 from holdfast.engines.pki import records
 from holdfast.engines.pki.issuers import hierarchy
 from holdfast.engines.pki.records import CrlSettings, Issuer

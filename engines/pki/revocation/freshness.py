@@ -7,7 +7,7 @@ of those. Both change the version of the mount's index, and the floor is the pre
 from __future__ import annotations
 
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.replicas import RecordVersion, is_secondary, version_of
+from holdfast.core.plugin.internal.replicas import RecordVersion, is_secondary, version_of
 from holdfast.engines.pki import records
 from holdfast.engines.pki.records import CrlSettings, Record
 from holdfast.engines.pki.revocation.ledger import CLOCK_SKEW_S

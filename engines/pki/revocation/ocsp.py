@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 
 from holdfast.core.plugin import Base64, Field, HandlerContext, RawBody, Response, StorageView
-from holdfast.core.plugin.context import run_without_thread
 from holdfast.core.plugin.helpers.crypto.x509_reader import hash_name_and_key, parse_certificate
+from holdfast.core.plugin.internal.context import run_without_thread
 from holdfast.engines.pki import encoding as forms
 from holdfast.engines.pki import keys, records
 from holdfast.engines.pki import x509_builder as certificates

@@ -10,11 +10,11 @@ import msgspec
 from holdfast.core.plugin import FeatureLevel, Field, HandlerContext, Response, StorageView, Text
 from holdfast.core.plugin.fields import NotNull
 from holdfast.core.plugin.helpers.crypto.x509_reader import parse_certificate
+from holdfast.core.plugin.helpers.times import rfc3339_of
+from holdfast.core.plugin.internal.replicas import read_without_retries
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.presentation import Format
-from holdfast.core.plugin.replicas import read_without_retries
-from holdfast.core.plugin.times import rfc3339_of
 from holdfast.engines.pki import encoding, keys, records
 from holdfast.engines.pki.effects import REVOKE_ISSUER, authorize_issuer
 from holdfast.engines.pki.issuers import issuer_endpoints, reconciliation

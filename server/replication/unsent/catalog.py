@@ -19,7 +19,7 @@ from holdfast.core.mounts.table import AUTH_PREFIX, MOUNTS_NAME, Kind, Mount, Mo
 from holdfast.core.namespaces.table import NAMESPACES_MAX, TABLE_NAME, TABLE_PATH, Namespaces
 from holdfast.core.plugin import obligations
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.merging import MergeContext
+from holdfast.core.plugin.internal.merging import MergeContext
 from holdfast.core.plugin.names import paced, scan
 from holdfast.core.plugin.records import decoded
 from holdfast.core.restore.records import Declarations, MountRef

@@ -14,9 +14,9 @@ import msgspec
 from holdfast.core.merge.draft import Draft
 from holdfast.core.merge.planning import plan_merge
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.embedded_secrets import EmbeddedSecrets
 from holdfast.core.plugin.external_state import RotatedRecords
-from holdfast.core.plugin.merging import COMPARED, ChangedObject, Merge, MergeContext, MergeRule, Records, Step
+from holdfast.core.plugin.helpers.embedded_secrets import EmbeddedSecrets
+from holdfast.core.plugin.internal.merging import COMPARED, ChangedObject, Merge, MergeContext, MergeRule, Records, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.core.shares.queue import Tenant

@@ -15,7 +15,7 @@ from typing import Any
 from holdfast.core.outbound.caller import calling_for
 from holdfast.core.plugin.bad_records import BadRecord
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import paced
 from holdfast.core.plugin.records import decoded
 from holdfast.core.plugin.side_effects import Deadline, NothingDone

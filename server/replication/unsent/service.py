@@ -14,8 +14,8 @@ from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.background.throttle import throttle
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mark_used, mount_table
-from holdfast.core.plugin.merging import MergeContext, Step
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.merging import MergeContext, Step
 from holdfast.core.restore.records import Declarations
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound
 from holdfast.server.replication.unsent.catalog import Catalog

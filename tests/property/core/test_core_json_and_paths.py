@@ -12,7 +12,7 @@ from holdfast.core.mounts.paths import Pattern, split
 from holdfast.core.pipeline.idempotency import fingerprint
 from holdfast.core.plugin import Base64, Boolean, Duration, Field, Integer, Integers, Object, Text, Texts
 from holdfast.core.plugin.fields import DURATION_S_MAX, parse
-from holdfast.core.plugin.times import go_duration
+from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.core.request import PATH_BYTES_MAX, Operation, Request
 from holdfast.engines.kv.merge import merge_patch, subkeys
 from holdfast.proto.errors import InvalidArgument

@@ -18,7 +18,7 @@ from support.samples.ldap import FakeDirectory
 
 from holdfast.core.identity.oidc.signing import ALGORITHMS
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine
 from holdfast.engines.database.drivers import Connections

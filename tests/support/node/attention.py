@@ -11,7 +11,7 @@ from holdfast.core.background.mount_index import MountIndex
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
 from holdfast.core.plugin import StorageView
-from holdfast.core.plugin.candidate_index import COMPLETE
+from holdfast.core.plugin.helpers.candidate_index import COMPLETE
 from holdfast.core.plugin.walking import walk
 from holdfast.engines.kv import KvEngine
 from holdfast.engines.kv.deadlines import DEADLINES

@@ -19,7 +19,7 @@ from holdfast.core.audit_search.messages import Result, ScanJob
 from holdfast.core.audit_search.node import NodeSearch, Scan
 from holdfast.core.audit_search.scanner import scan
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.proto.errors import HoldfastError
 from holdfast.storage.transaction import Transaction
 

@@ -25,9 +25,9 @@ from support.samples.transit import TRANSIT
 
 from holdfast.auth.jwt import OidcMethod
 from holdfast.core.plugin import Engine
-from holdfast.core.plugin.catalog import Plugin
 from holdfast.core.plugin.conformance import Conformance
 from holdfast.core.plugin.conformance.trial import START
+from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.core.request import Response
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.database import DatabaseEngine

@@ -15,7 +15,7 @@ from holdfast.audit_devices.file import FileDevice
 from holdfast.audit_devices.http import HttpDevice
 from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
-from holdfast.core.plugin.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, chain_mac
+from holdfast.core.plugin.internal.audit_device import AuditDeviceType, AuditSink, Chain, SingleWriter, chain_mac
 from holdfast.proto.errors import FailedPrecondition
 
 MAC = chain_mac(b"k" * 32)

@@ -14,7 +14,7 @@ import pytest
 
 from holdfast.audit_devices import file as file_module
 from holdfast.audit_devices.file import FileDevice
-from holdfast.core.plugin.audit_device import FIRST, Chain, chain_mac
+from holdfast.core.plugin.internal.audit_device import FIRST, Chain, chain_mac
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument
 
 MAC = chain_mac(b"k" * 32)

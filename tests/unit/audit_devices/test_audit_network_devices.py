@@ -20,7 +20,7 @@ from holdfast.audit_devices.socket import SocketDevice
 from holdfast.audit_devices.syslog import SyslogDevice
 from holdfast.client.cli.audit_chain import Chains
 from holdfast.client.local.node import free_ports
-from holdfast.core.plugin.audit_device import Chain, chain_mac
+from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.server.certificates.pki import create_ca, issue_node
 

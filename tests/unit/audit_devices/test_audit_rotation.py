@@ -20,7 +20,7 @@ from holdfast.core.audit import AuditEntry
 from holdfast.core.audit.worker_chains import ENDED, STARTED
 from holdfast.core.audit_search import scanner
 from holdfast.core.audit_search.messages import Filter, GapReason, Query, Result, ScanJob, shift
-from holdfast.core.plugin.audit_device import Chain, chain_mac
+from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 
 MAC = chain_mac(b"k" * 32)
 START = "2020-01-01T00:00:00.000000000Z"

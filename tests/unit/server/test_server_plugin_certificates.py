@@ -9,7 +9,7 @@ from support.client_certificates import Authority
 from support.core_node import CoreNode
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
-from holdfast.core.plugin.catalog import Plugin
+from holdfast.core.plugin.internal.catalog import Plugin
 from holdfast.server import plugins
 
 

@@ -18,8 +18,8 @@ from support.prerequisites import ROOT
 from support.races.plugin_areas import PLUGIN_AREAS
 
 from holdfast.cluster.seal.providers.credentials import Credentials
-from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.engines.database import DatabaseEngine
 from holdfast.proto.errors import HoldfastError, NotFound
 from holdfast.server import plugins

@@ -11,7 +11,7 @@ import pytest
 from support.memory_store import MemoryStore
 from support.storage_reader import StoreReader
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.proto.errors import Corruption, InvalidArgument, Sealed
 from holdfast.storage import keys
 from holdfast.storage.barrier import Barrier

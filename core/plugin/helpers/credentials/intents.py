@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Awaitable, Callable
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.side_effects import Deadline, NothingDone, SideEffect, SideEffectContext
 from holdfast.proto.errors import FailedPrecondition, HoldfastError
 

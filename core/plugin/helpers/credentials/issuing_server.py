@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Any
 
-from holdfast.core.plugin.error_kinds import EXPLAINED
+from holdfast.core.plugin.internal.error_kinds import EXPLAINED
 from holdfast.proto.errors import FailedPrecondition
 
 _KEY = "servers"

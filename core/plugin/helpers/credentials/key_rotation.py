@@ -19,10 +19,11 @@ import msgspec
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.attention import Kind, Subject
-from holdfast.core.plugin.contract import HandlerContext, OperationSpec, PathSpec, StorageView
-from holdfast.core.plugin.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.external_state import ExternalState, RotatedRecords, adopt_fields
 from holdfast.core.plugin.helpers.due_index import DUE, do_first_due, review_due
+from holdfast.core.plugin.helpers.times import rfc3339
+from holdfast.core.plugin.internal.contract import HandlerContext, OperationSpec, PathSpec, StorageView
+from holdfast.core.plugin.internal.error_kinds import MISSING_PREREQUISITE
 from holdfast.core.plugin.obligations import FOLDER, Obligation, ObligationStore
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import Record, find, save
@@ -35,7 +36,6 @@ from holdfast.core.plugin.side_effects import (
     SideEffectContext,
     Threads,
 )
-from holdfast.core.plugin.times import rfc3339
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import Conflict, FailedPrecondition
 from holdfast.storage.feature_level import FeatureLevel

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.proto.errors import InvalidArgument
 
 

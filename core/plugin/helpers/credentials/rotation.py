@@ -17,11 +17,11 @@ import structlog
 
 from holdfast.common.clock import is_ahead
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Reason, RecordCheck, Subject
-from holdfast.core.plugin.contract import HandlerContext, StorageView
 from holdfast.core.plugin.effects import Effect
 from holdfast.core.plugin.external_state import RotatedRecords, with_fields
 from holdfast.core.plugin.helpers.credentials import intents, schedule
 from holdfast.core.plugin.helpers.due_index import SLOT_S, due_at, find_last_error, list_upcoming, review_due, succeeds
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.records import find, save
 from holdfast.core.plugin.side_effects import (

@@ -10,7 +10,6 @@ from typing import Any, Generic, TypeVar
 import msgspec
 
 from holdfast.core.plugin.attention import AttentionContext, Item, Kind, Subject, check_records
-from holdfast.core.plugin.contract import HandlerContext, PathSpec, StorageView
 from holdfast.core.plugin.external_state import RotatedRecords, ServedPassword, with_fields
 from holdfast.core.plugin.fields import Field, Text
 from holdfast.core.plugin.folder import Folder
@@ -18,6 +17,7 @@ from holdfast.core.plugin.helpers.credentials import intents, schedule
 from holdfast.core.plugin.helpers.credentials.managed_accounts import manage, release
 from holdfast.core.plugin.helpers.credentials.rotation import Rotation
 from holdfast.core.plugin.helpers.import_paths import Timestamp, import_path, unix_time
+from holdfast.core.plugin.internal.contract import HandlerContext, PathSpec, StorageView
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.core.plugin.side_effects import Deadline, SideEffect
 from holdfast.core.request import Response

@@ -15,8 +15,8 @@ from typing import Protocol
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from holdfast.core.plugin.contract import Compute, HandlerContext, StorageView
-from holdfast.core.plugin.mount_keys import load_adopted_keys
+from holdfast.core.plugin.helpers.mount_keys import load_adopted_keys
+from holdfast.core.plugin.internal.contract import Compute, HandlerContext, StorageView
 from holdfast.core.request import Operation
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied
 from holdfast.storage.bad_records import UndecodableRecord

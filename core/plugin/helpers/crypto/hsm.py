@@ -16,7 +16,7 @@ import structlog
 from cryptography.hazmat.primitives import serialization
 
 from holdfast.common.clock import is_ahead
-from holdfast.core.plugin.context import StorageView
+from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.names import scan
 from holdfast.core.plugin.periodic import PeriodicContext
 from holdfast.proto.errors import HoldfastError, Unavailable, Unimplemented

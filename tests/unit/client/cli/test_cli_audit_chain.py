@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from holdfast.client.cli.audit_chain import Chains, verify_files
-from holdfast.core.plugin.audit_device import Chain, chain_mac
+from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 
 
 def test_field_appended_after_mac_is_detected(tmp_path: Path) -> None:

@@ -20,8 +20,8 @@ from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 from holdfast.cluster.hsm import processes
 from holdfast.cluster.hsm.messages import HsmSettings
 from holdfast.cluster.hsm.processes import Hsm
-from holdfast.core.plugin.contract import inline
 from holdfast.core.plugin.helpers.crypto.hsm import TAKEN_S
+from holdfast.core.plugin.internal.contract import inline
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.key_types import TYPES, new_secret, to_import_format

@@ -10,7 +10,7 @@ from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
-from holdfast.core.plugin.node_actions import Guard
+from holdfast.core.plugin.internal.node_actions import Guard
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import (
     AuditFailed,

@@ -18,7 +18,7 @@ from holdfast.core.attention import engine
 from holdfast.core.attention import index_builder as building
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table
-from holdfast.core.plugin.candidate_index import COMPLETE
+from holdfast.core.plugin.helpers.candidate_index import COMPLETE
 from holdfast.engines import kv
 from holdfast.engines.kv.deadlines import DEADLINES
 from holdfast.storage.batch import Batch, Put

@@ -12,7 +12,7 @@ from support.node.leases import issue_lease, lease_node
 from holdfast.core.attention import engine
 from holdfast.core.plugin.attention import RecordCheck
 from holdfast.core.plugin.conformance.leasing import LeaseEngine
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.proto.errors import InvalidArgument, PermissionDenied
 from holdfast.server import plugins
 

@@ -19,7 +19,7 @@ from holdfast.core.audit.broker import AuditBroker
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
 from holdfast.core.audit.table import TABLE_PATH
-from holdfast.core.plugin.audit_device import Chain
+from holdfast.core.plugin.internal.audit_device import Chain
 from holdfast.proto.errors import (
     AlreadyExists,
     AuditFailed,

@@ -24,8 +24,8 @@ from holdfast.core.audit_search.messages import Filter, GapReason, Query, Result
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.pipeline.shield import Shield
 from holdfast.core.plugin import Operation, PathSpec, Response
-from holdfast.core.plugin.audit_device import Chain, chain_mac
-from holdfast.core.plugin.contract import ActionContext, node_operation
+from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.proto.errors import Corruption, HoldfastError, NotFound
 from holdfast.server.audit import search as peers_module
 

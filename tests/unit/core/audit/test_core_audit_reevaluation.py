@@ -9,7 +9,7 @@ from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import PathSpec
-from holdfast.core.plugin.contract import node_operation
+from holdfast.core.plugin.internal.contract import node_operation
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import AuditFailed, HoldfastError, NotFound
 

@@ -15,7 +15,7 @@ from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import table
 from holdfast.core.audit.devices import AuditDevices
 from holdfast.core.audit.engine import audit_mounts
-from holdfast.core.plugin.audit_device import AuditSink, Chain
+from holdfast.core.plugin.internal.audit_device import AuditSink, Chain
 from holdfast.storage.transaction import Transaction
 
 

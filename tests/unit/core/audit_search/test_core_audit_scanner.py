@@ -20,7 +20,7 @@ from holdfast.core.audit import AuditEntry
 from holdfast.core.audit_search import log_files, scanner
 from holdfast.core.audit_search.messages import Filter, Query, Result, ScanJob, shift
 from holdfast.core.audit_search.node import scan_in_process
-from holdfast.core.plugin.audit_device import Chain, chain_mac
+from holdfast.core.plugin.internal.audit_device import Chain, chain_mac
 
 START = "2027-01-01T00:00:00.000000000Z"
 REQUESTS = 600

@@ -12,8 +12,8 @@ from holdfast.cluster.raft.consensus import Role
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.mounts.scope import Scope
 from holdfast.core.plugin import PathSpec
-from holdfast.core.plugin.contract import ActionContext, node_operation
 from holdfast.core.plugin.helpers.crypto.totp import Key
+from holdfast.core.plugin.internal.contract import ActionContext, node_operation
 from holdfast.core.request import Operation, Request, Response
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated
 

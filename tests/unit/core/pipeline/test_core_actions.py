@@ -17,7 +17,7 @@ from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.pipeline import node_operations as actions
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.plugin import Operation, PathSpec, Response, Text
-from holdfast.core.plugin.contract import ActionContext, Guard, node_operation
+from holdfast.core.plugin.internal.contract import ActionContext, Guard, node_operation
 from holdfast.core.request import Request
 from holdfast.proto.errors import (
     AuditFailed,

@@ -5,8 +5,9 @@ from functools import partial
 
 import pytest
 
-from holdfast.core.plugin import OperationSpec, contract, folder
+from holdfast.core.plugin import OperationSpec, folder
 from holdfast.core.plugin.conformance import Sample
+from holdfast.core.plugin.internal import contract
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.side_effects import SideEffectContext
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from holdfast.core.mounts.router import Paths
-from holdfast.core.plugin.catalog import Plugin
-from holdfast.core.plugin.hooks import NO_HOOKS, Hooks, resolve_hooks
+from holdfast.core.plugin.internal.catalog import Plugin
+from holdfast.core.plugin.internal.hooks import NO_HOOKS, Hooks, resolve_hooks
 from holdfast.server import plugins
 
 ROOT = Path(__file__).parents[4]
@@ -24,7 +24,7 @@ def test_engine_with_only_paths_has_no_hooks() -> None:
 def test_only_the_resolver_probes_for_hooks() -> None:
     probe = re.compile(rf'\b(get|has)attr\(.*"({"|".join(HOOKS)})"')
     sources = [file for package in ("core", "server", "gateways") for file in (ROOT / package).rglob("*.py")]
-    assert [file for file in sources if probe.search(file.read_text())] == [ROOT / "core/plugin/hooks.py"]
+    assert [file for file in sources if probe.search(file.read_text())] == [ROOT / "core/plugin/internal/hooks.py"]
 
 
 @pytest.mark.parametrize("plugin", BUILT_IN, ids=lambda plugin: f"{plugin.kind}-{plugin.type}")

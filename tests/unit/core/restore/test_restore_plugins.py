@@ -13,7 +13,7 @@ from support.simulated_sites import Site
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp import GcpMethod
-from holdfast.core.plugin.hooks import resolve_hooks
+from holdfast.core.plugin.internal.hooks import resolve_hooks
 from holdfast.core.plugin.side_effects import LoginRejected
 from holdfast.engines.aws import AwsEngine
 from holdfast.engines.gcp import GcpEngine

@@ -11,7 +11,7 @@ from support.feature_levels import set_level
 from support.local_consensus import LocalConsensus
 
 from holdfast.core.pipeline.call import Limits
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
 from holdfast.core.tokens.store import DEPTH_MAX
 from holdfast.proto.errors import (
     FailedPrecondition,

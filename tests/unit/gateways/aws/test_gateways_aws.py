@@ -13,7 +13,7 @@ from support.core_node import CoreNode
 
 from holdfast.common.aws_signing import sign_with_token
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX
-from holdfast.core.plugin.times import rfc3339
+from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.core.request import Request, RequestId, Response
 from holdfast.engines.kv.versions import arn_suffix
 from holdfast.engines.transit import TransitEngine

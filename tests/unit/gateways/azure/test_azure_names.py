@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 from support.azure_in_process import new_vault
 
-from holdfast.core.plugin.spellings import match_any_case
+from holdfast.core.plugin.helpers.spellings import match_any_case
 from holdfast.proto.errors import AlreadyExists
 
 EC_KEY = {"kty": "EC", "crv": "P-256"}

@@ -9,7 +9,7 @@ from holdfast.common import json_codec
 from holdfast.core.mounts.resolved_route import resolve_route
 from holdfast.core.mounts.table import NO_ROUTE, Kind, MountTable, new_mount
 from holdfast.core.pipeline.failures import FAILED_IN
-from holdfast.core.plugin.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
+from holdfast.core.plugin.internal.error_kinds import MISSING_PARAMETER, MISSING_PREREQUISITE
 from holdfast.core.request import Operation, RawBody, Response
 from holdfast.gateways.common.call import VAULT_MODE
 from holdfast.gateways.vault import errors, responses

@@ -11,8 +11,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import AsyncIterator
 
-from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.merging import ChangedObject, Histories, Merge, MergeRule, Step
+from holdfast.core.plugin.internal.contract import StorageView
+from holdfast.core.plugin.internal.merging import ChangedObject, Histories, Merge, MergeRule, Step
 from holdfast.core.plugin.names import all_names
 
 

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Protocol
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.core.plugin.names import sorted_names
 
 SPELLINGS_MAX = 32

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from holdfast.core.plugin.contract import Engine
+from holdfast.core.plugin.internal.contract import Engine
 
 
 @dataclass(frozen=True)

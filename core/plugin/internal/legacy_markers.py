@@ -8,7 +8,7 @@ New code needs no marker. Delete this module when levels below 3 are no longer s
 
 from __future__ import annotations
 
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.storage import compatibility
 
 _CHILD_CREATED = "child-created"

@@ -15,8 +15,8 @@ from typing import Any, TypeVar
 import msgspec
 
 from holdfast.core.plugin import records
-from holdfast.core.plugin.context import StorageView
 from holdfast.core.plugin.diagnostics import Finding
+from holdfast.core.plugin.internal.context import StorageView
 from holdfast.core.plugin.leasing import LeaseContext
 from holdfast.core.plugin.names import all_names, paced
 from holdfast.core.plugin.walking import walk

@@ -6,7 +6,7 @@ from collections.abc import Awaitable
 from typing import NamedTuple, TypeVar
 
 from holdfast.cluster.replication.records import REPLICATION_STATE_KEY, Mode, ReplicationState, decode
-from holdfast.core.plugin.context import StorageView
+from holdfast.core.plugin.internal.context import StorageView
 from holdfast.storage.view import View, transaction_of
 
 T = TypeVar("T")

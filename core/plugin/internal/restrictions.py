@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Protocol, runtime_checkable
 
-from holdfast.core.plugin.context import Caller
-from holdfast.core.plugin.contract import HandlerContext, StorageView
+from holdfast.core.plugin.internal.context import Caller
+from holdfast.core.plugin.internal.contract import HandlerContext, StorageView
 
 
 class Restriction(Protocol):

@@ -12,7 +12,7 @@ import msgspec
 
 from holdfast.core.mounts.scope import scope_of_local
 from holdfast.core.mounts.table import find_mount_table
-from holdfast.core.plugin.contract import StorageView
+from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.storage.decoding import FORMAT
 from holdfast.storage.transaction import Transaction
 from holdfast.storage.view import View, transaction_of

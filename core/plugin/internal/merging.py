@@ -15,8 +15,8 @@ from datetime import datetime
 from msgspec import UNSET, UnsetType
 
 from holdfast.core.plugin.bad_records import BadRecord
-from holdfast.core.plugin.contract import StorageView
-from holdfast.core.plugin.generation import Generate
+from holdfast.core.plugin.internal.contract import StorageView
+from holdfast.core.plugin.internal.generation import Generate
 from holdfast.core.plugin.names import paced, scan
 from holdfast.storage.feature_level import FeatureLevel
 

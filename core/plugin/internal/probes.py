@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 
-from holdfast.core.plugin.context import HandlerContext, StorageView
 from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.internal.context import HandlerContext, StorageView
 from holdfast.core.plugin.side_effects import Deadline
 
 

@@ -11,17 +11,17 @@ from dataclasses import dataclass, field, fields
 from typing import Any, TypeVar, cast
 
 from holdfast.core.plugin.attention import RecordCheck
-from holdfast.core.plugin.contract import Engine, HandlerContext, StorageView
 from holdfast.core.plugin.diagnostics import Finding
 from holdfast.core.plugin.external_state import ExternalState
 from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.inventory import NO_INVENTORY, Inventory
+from holdfast.core.plugin.internal.contract import Engine, HandlerContext, StorageView
+from holdfast.core.plugin.internal.inventory import NO_INVENTORY, Inventory
+from holdfast.core.plugin.internal.merging import MergeRule
+from holdfast.core.plugin.internal.probes import Probe
+from holdfast.core.plugin.internal.restrictions import Restriction
 from holdfast.core.plugin.leasing import ImportedLease, LeaseContext
-from holdfast.core.plugin.merging import MergeRule
 from holdfast.core.plugin.periodic import Periodic, PeriodicContext
-from holdfast.core.plugin.probes import Probe
 from holdfast.core.plugin.removals import UNSENT_OBLIGATIONS, Removals
-from holdfast.core.plugin.restrictions import Restriction
 from holdfast.core.plugin.usage import UsageReport
 from holdfast.core.request import Login, NewLease
 from holdfast.proto.errors import HoldfastError

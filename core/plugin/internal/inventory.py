@@ -14,7 +14,7 @@ import msgspec
 
 from holdfast.core.plugin.declared import parameters, updated
 from holdfast.core.plugin.fields import parse
-from holdfast.core.plugin.needs import Need
+from holdfast.core.plugin.internal.needs import Need
 
 S = TypeVar("S", bound=msgspec.Struct)
 

@@ -16,7 +16,7 @@ from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import HoldfastError
 
 if TYPE_CHECKING:
-    from holdfast.core.plugin.context import Handler, HandlerContext, StorageView
+    from holdfast.core.plugin.internal.context import Handler, HandlerContext, StorageView
 
 
 class AuthorizedRequest(NamedTuple):

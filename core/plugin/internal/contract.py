@@ -10,9 +10,11 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol
 
-from holdfast.core.plugin.aliases import field_aliases
-from holdfast.core.plugin.batch_reads import BatchHandler
-from holdfast.core.plugin.context import (
+from holdfast.core.plugin.effects import RouteEffect
+from holdfast.core.plugin.fields import Field
+from holdfast.core.plugin.internal.aliases import field_aliases
+from holdfast.core.plugin.internal.batch_reads import BatchHandler
+from holdfast.core.plugin.internal.context import (
     Caller,
     Compute,
     Handler,
@@ -25,9 +27,7 @@ from holdfast.core.plugin.context import (
     nobody,
     nothing_allowed,
 )
-from holdfast.core.plugin.effects import RouteEffect
-from holdfast.core.plugin.fields import Field
-from holdfast.core.plugin.node_actions import Action, ActionContext, Guard, Run
+from holdfast.core.plugin.internal.node_actions import Action, ActionContext, Guard, Run
 from holdfast.core.plugin.presentation import Presentation
 from holdfast.core.request import Login, Operation
 from holdfast.proto.errors import Unauthenticated

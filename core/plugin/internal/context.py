@@ -11,10 +11,10 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from holdfast.core.mounts.scope import ROOT, Scope
-from holdfast.core.plugin.delegation import Delegate
 from holdfast.core.plugin.effects import Check, CheckEffect, Effect, EffectRequest, RouteEffect
-from holdfast.core.plugin.generation import Generate
-from holdfast.core.plugin.times import LONGEST_TTL_S
+from holdfast.core.plugin.helpers.times import LONGEST_TTL_S
+from holdfast.core.plugin.internal.delegation import Delegate
+from holdfast.core.plugin.internal.generation import Generate
 from holdfast.core.request import Operation, Response
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from holdfast.core.plugin.context import Caller
+from holdfast.core.plugin.internal.context import Caller
 from holdfast.core.request import Operation, Request, Response
 
 OPERATION_TOKEN = "dr_operation_token"  # noqa: S105 - a parameter's name
