@@ -9,7 +9,7 @@ import pytest
 from support.administrator import administrator
 from support.checkout import ROOT
 from support.page_shell import PageShell
-from support.running import running_cluster
+from support.processes.running import running_cluster
 from support.servers.moto_server import REGION, moto_server
 
 PAGE = ROOT / "docs/reference/aws-secrets-manager.md"

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.administrator import DISPLAY_NAME, administrator
-from support.running import running_cluster
+from support.processes.running import running_cluster
 from support.servers.mysql import mysql_server
 from support.servers.nosql import mongodb_server, valkey_server
 from support.servers.postgres import postgres

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.administrator import administrator
-from support.running import running_cluster
+from support.processes.running import running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 PAGES = (

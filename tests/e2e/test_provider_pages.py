@@ -14,7 +14,7 @@ import pytest
 from support.administrator import DISPLAY_NAME, administrator
 from support.google_cloud import google_cloud
 from support.instance_documents import ACCOUNT, DocumentSigner
-from support.running import running_cluster
+from support.processes.running import running_cluster
 from support.samples.aws import POLICY
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.processes import processes_of
+from support.processes.leftovers import processes_of
 
 ROOT = Path(__file__).resolve().parents[2]
 BRING_UP_S = 120.0

@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from support.administrator import POLICY
 from support.page_shell import PageShell
-from support.pods import private_network
-from support.running import eventually_passes
+from support.processes.pods import private_network
+from support.processes.running import eventually_passes
 from support.tutorial_steps import check_output, steps
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "ip")]

@@ -3,7 +3,7 @@
 import subprocess
 import sys
 
-from support.running import started_cluster
+from support.processes.running import started_cluster
 
 
 def main(program: str) -> int:

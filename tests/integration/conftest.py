@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 from support import modes
-from support.command import Holdfast
 from support.differential import Servers, start_servers
-from support.fork_server import ForkServer, extend_election_timeouts
-from support.running import Running, reset_cluster, running_cluster, with_leases
+from support.processes.command import Holdfast
+from support.processes.fork_server import ForkServer, extend_election_timeouts
+from support.processes.running import Running, reset_cluster, running_cluster, with_leases
 
 from holdfast.client.local import LocalCluster
 

@@ -9,7 +9,7 @@ from typing import Any
 
 import pyrage
 from support.contained.machine import CommandError, Machine
-from support.running import eventually
+from support.processes.running import eventually
 
 CHART = "/share/chart"
 RELEASED_CHART = "/share/images/released-chart"

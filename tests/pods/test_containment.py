@@ -7,7 +7,7 @@ from pathlib import Path
 
 from support.contained.machine import Machine, contained_machine
 from support.prerequisites import ROOT, require
-from support.running import eventually
+from support.processes.running import eventually
 
 OWNER = """
 from support.contained.machine import contained_machine

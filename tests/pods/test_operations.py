@@ -6,7 +6,7 @@ from functools import partial
 
 import pytest
 from support.contained.machine import CommandError
-from support.running import eventually_passes
+from support.processes.running import eventually_passes
 from support.tutorial_steps import check_output, steps
 
 from pods.manual import PAGE, documented_commands

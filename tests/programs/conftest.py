@@ -5,8 +5,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from support.processes.running import running_cluster
 from support.programs.workstation import Workstation
-from support.running import running_cluster
 from support.vault_snapshots import Api
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from support.prerequisites import require
+from support.processes.running import eventually, eventually_passes
 from support.programs.workstation import SOURCES, Workstation
-from support.running import eventually, eventually_passes
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 

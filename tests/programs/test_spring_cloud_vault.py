@@ -3,8 +3,8 @@
 import re
 
 import pytest
+from support.processes.running import eventually
 from support.programs.workstation import Workstation
-from support.running import eventually
 from support.servers.postgres import CREATION, postgres
 
 

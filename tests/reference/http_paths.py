@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from support.http_node import Node
+from support.processes.http_node import Node
 
 from reference.markdown import literal, page, prose, table
 

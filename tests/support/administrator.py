@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Iterator
 
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 from holdfast.client import Client, errors
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import psycopg
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 from support.servers.postgres import Postgres
 from support.servers.vault_server import vault_command
 

@@ -16,8 +16,8 @@ from pathlib import Path
 from botocore import xform_name
 from botocore.exceptions import ClientError
 from prometheus_client.parser import text_string_to_metric_families
-from support.http_node import Node
-from support.running import eventually
+from support.processes.http_node import Node
+from support.processes.running import eventually
 
 Entries = Iterator[tuple[str, Iterable[str]]]
 

@@ -10,7 +10,7 @@ from typing import Any
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from support.running import Running
+from support.processes.running import Running
 
 REGION = "eu-central-1"
 POLICY = """

@@ -17,11 +17,11 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import requests
-from support.fork_server import extend_election_timeouts
 from support.managed_identity import Issuer, identity_endpoint
 from support.prerequisites import ROOT, require
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, eventually, running_cluster
 from support.relay import RecordingRelay
-from support.running import Running, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
@@ -75,7 +75,7 @@ class Deployment:
         identity_port = urlsplit(self.environment["IDENTITY_ENDPOINT"]).port
         ours, theirs = socket.socketpair()
         isolated = [require("unshare"), "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"]
-        isolated += [sys.executable, "-I", str(Path(__file__).with_name("loopback_only.py")), require("ip")]
+        isolated += [sys.executable, "-I", str(Path(__file__).parents[0] / "processes/loopback_only.py"), require("ip")]
         isolated += [str(self.folder / "hosts"), str(theirs.fileno()), f"{PORT},{identity_port}"]
         with theirs:
             process = subprocess.Popen(

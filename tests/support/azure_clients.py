@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from azure.identity import ClientSecretCredential
-from support.running import Running
+from support.processes.running import Running
 
 
 class AzureClients:

@@ -10,7 +10,7 @@ from typing import Any
 import urllib3
 from playwright.sync_api import ConsoleMessage, Page, Request, expect
 from support.prerequisites import require
-from support.running import DEADLINE_S, Running
+from support.processes.running import DEADLINE_S, Running
 
 from holdfast.client.local.node import LocalNode
 

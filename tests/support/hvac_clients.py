@@ -5,7 +5,7 @@ import secrets
 
 import hvac
 import requests
-from support.running import Running
+from support.processes.running import Running
 
 from holdfast.client.local.node import LocalNode
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from support.http_node import Node
+from support.processes.http_node import Node
 from support.servers.vault_server import vault_server
 
 from holdfast.core.mounts.undeclared_parameters import Endpoint

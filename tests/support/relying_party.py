@@ -16,7 +16,7 @@ from joserfc import jwt
 from joserfc.jwk import KeySet
 from support.browser import Ui
 from support.prerequisites import require
-from support.running import DEADLINE_S, Running
+from support.processes.running import DEADLINE_S, Running
 
 _HAPROXY = """
 global

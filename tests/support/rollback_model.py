@@ -8,7 +8,7 @@ from typing import Any
 
 import psycopg
 from cryptography import x509
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.postgres import CREATION, Postgres
 from support.vault_snapshots import Api
 from support.vault_versions import ec_key, is_oldest

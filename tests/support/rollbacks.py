@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from support.command import CommandResult, Holdfast
-from support.running import Running
+from support.processes.command import CommandResult, Holdfast
+from support.processes.running import Running
 from support.vault_snapshots import Api, RaftVault
 
 from holdfast.cluster.runtime import Runtime

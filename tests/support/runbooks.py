@@ -7,7 +7,7 @@ import sys
 import textwrap
 from pathlib import Path
 
-from support.running import Running
+from support.processes.running import Running
 
 from holdfast.client.local.node import LocalNode
 

@@ -3,7 +3,7 @@
 import json
 from concurrent.futures import ThreadPoolExecutor
 
-from support.running import Running, configure, eventually
+from support.processes.running import Running, configure, eventually
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import requests
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 from support.servers.vault_server import kill_with_plugins, vault_command
 
 from holdfast.client.local.node import LOOPBACK, free_ports

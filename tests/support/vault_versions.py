@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.prerequisites import require
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.consul_server import TOKEN, Consul, consul_server
 from support.vault_snapshots import Api, RaftVault
 

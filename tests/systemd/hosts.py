@@ -15,7 +15,7 @@ from pathlib import Path
 
 from support.contained.machine import Machine
 from support.prerequisites import ROOT
-from support.running import eventually, eventually_passes
+from support.processes.running import eventually, eventually_passes
 from support.servers.moto_server import ENVIRONMENT
 from support.tutorial_steps import check_output, steps
 

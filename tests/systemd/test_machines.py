@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from support.contained.machine import CommandError, contained_machine
 from support.prerequisites import require
+from support.processes.running import eventually_passes
 from support.released import LAST_RELEASE
-from support.running import eventually_passes
 
 from holdfast import __version__
 from holdfast.storage.feature_level import NEWEST_LEVEL

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import expect
 from support.browser import Api, Ui
-from support.running import Running, running_cluster
+from support.processes.running import Running, running_cluster
 
 POLICY = """path "ledger/data/*" {
   capabilities = ["read"]

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 from support.browser import Api, Ui
-from support.fork_server import extend_election_timeouts
-from support.running import Running, configured, eventually, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, configured, eventually, running_cluster
 
 
 def topology_node(page: Page, node_id: str) -> Locator:

@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 from support import plugins
 from support.browser import Api, Ui
-from support.running import configured, eventually, running_cluster
+from support.processes.running import configured, eventually, running_cluster
 
 
 @pytest.mark.exhaustive

@@ -10,7 +10,7 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 from support.browser import Api, Ui
 from support.issuer import issuer
-from support.running import eventually, started_cluster
+from support.processes.running import eventually, started_cluster
 from support.servers import slapd
 
 from holdfast.core.plugin.helpers.crypto.totp import Key

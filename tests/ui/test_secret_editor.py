@@ -11,9 +11,9 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
-from support.command import Holdfast
 from support.issuer import issuer
 from support.node.kv import list_rule, rule
+from support.processes.command import Holdfast
 
 PASSWORD = "correct horse"
 TEAM = """path "edit/data/team/*" { capabilities = ["create", "read", "update", "delete"] }

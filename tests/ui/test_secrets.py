@@ -9,7 +9,7 @@ import pytest
 from playwright.sync_api import Locator, Route, expect
 from support.browser import Api, Ui
 from support.node.kv import list_rule, rule
-from support.running import eventually
+from support.processes.running import eventually
 
 AWKWARD = (
     '{"__proto__":{"admin":true},"big":123456789012345678901234567890,"constructor":"c","digits":"007","empty":"",'

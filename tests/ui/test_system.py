@@ -8,7 +8,7 @@ import pytest
 from playwright.sync_api import expect
 from support.browser import Api, Ui
 from support.faulty_peers import faulty_peer
-from support.running import Running, eventually, running_cluster
+from support.processes.running import Running, eventually, running_cluster
 
 
 @pytest.mark.exhaustive

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, running_cluster
 
 VALUE = "planted-value-4711"
 

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, eventually
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually
 from support.servers.rsyslog import Rsyslog, rsyslog
 
 from holdfast.client import errors

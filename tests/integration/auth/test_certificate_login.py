@@ -7,8 +7,8 @@ from pathlib import Path
 import hvac
 import yaml
 from support.client_certificates import Authority, CertificateWithKey
-from support.command import Holdfast
-from support.running import Running, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, running_cluster
 from support.servers.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster

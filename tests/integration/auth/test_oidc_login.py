@@ -15,7 +15,7 @@ import pytest
 import requests
 from support.core_node import CoreNode
 from support.prerequisites import require
-from support.running import Running
+from support.processes.running import Running
 
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI, VALID_S

@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, eventually, read_files
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, read_files
 
 from holdfast.client import Client, errors
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.prerequisites import require
-from support.running import started_cluster
+from support.processes.running import started_cluster
 from support.servers.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets

@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.chaos_world import loopback_world
-from support.running import eventually
+from support.processes.chaos_world import loopback_world
+from support.processes.running import eventually
 
 import holdfast
 from holdfast.chaos.bugs import inject_bug as broken

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 
 import pytest
-from support.chaos_world import loopback_world, put, value
-from support.running import eventually, eventually_passes
+from support.processes.chaos_world import loopback_world, put, value
+from support.processes.running import eventually, eventually_passes
 
 from holdfast.chaos.nemesis.clocks import drifting_clock, prepare_clocks, wrong_clock
 from holdfast.chaos.nemesis.contract import FaultError, Injection

@@ -15,8 +15,8 @@ SCRIPT = """
 import os, sys, time
 from datetime import UTC, datetime
 from pathlib import Path
-from support.chaos_world import loopback_world
-from support.running import eventually
+from support.processes.chaos_world import loopback_world
+from support.processes.running import eventually
 from holdfast.chaos.hosts.selection import NetnsHost
 from holdfast.chaos.nemesis.client_machines import MACHINE, suspended_client
 from holdfast.chaos.nemesis.clocks import prepare_clocks, wrong_clock

@@ -4,8 +4,8 @@ import resource
 from collections.abc import Iterator
 
 import pytest
-from support.chaos_world import loopback_world, put, value
-from support.running import eventually, eventually_passes
+from support.processes.chaos_world import loopback_world, put, value
+from support.processes.running import eventually, eventually_passes
 
 from holdfast.chaos.nemesis.contract import FaultError
 from holdfast.chaos.nemesis.corruption import flipped_bits

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.processes import processes_of
-from support.running import eventually
+from support.processes.leftovers import processes_of
+from support.processes.running import eventually
 
 from holdfast.chaos import history, outcome
 from holdfast.chaos.hosts import selection

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.chaos_world import loopback_world
 from support.prerequisites import require
-from support.running import eventually, eventually_passes
+from support.processes.chaos_world import loopback_world
+from support.processes.running import eventually, eventually_passes
 
 from holdfast.chaos.nemesis.certificates import certificate_file, expiring_certificate
 from holdfast.chaos.nemesis.contract import Injection
@@ -116,8 +116,8 @@ FULL_DISK = """
 import ctypes, os, sys
 from pathlib import Path
 assert ctypes.CDLL(None).mount(b"none", b"/", None, 0x4000 | 0x40000, None) == 0  # MS_REC | MS_PRIVATE
-from support.chaos_world import loopback_world
-from support.running import eventually
+from support.processes.chaos_world import loopback_world
+from support.processes.running import eventually
 from holdfast.chaos.nemesis.disks import full_disk, size_limited_disks
 from holdfast.chaos.nemesis.processes import caught_up
 from holdfast.client import errors
@@ -144,8 +144,8 @@ LYING_NAMES = """
 import ctypes, sys, time
 from pathlib import Path
 assert ctypes.CDLL(None).mount(b"none", b"/", None, 0x4000 | 0x40000, None) == 0  # MS_REC | MS_PRIVATE
-from support.chaos_world import NamedLoopback, loopback_world
-from support.running import eventually
+from support.processes.chaos_world import NamedLoopback, loopback_world
+from support.processes.running import eventually
 from holdfast.chaos.nemesis.dns import lying_names
 from holdfast.chaos.nemesis.processes import caught_up, kill
 

@@ -4,7 +4,7 @@ import os
 import subprocess
 import sys
 
-from support.running import Running
+from support.processes.running import Running
 
 PROGRAM = """
 import os, signal, sys, time

@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 import pytest
 from support.connect_proxy import SILENT, ConnectProxy, connect_proxy
-from support.fork_server import extend_election_timeouts
-from support.running import Running, eventually, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client import AsyncClient, Client, ClientConfig, errors
 from holdfast.client.agent.proxy.messages import Request

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.running import Running
+from support.processes.running import Running
 
 CHECK = Path(__file__).parents[2] / "clients/platform_check.py"
 

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from support.administrator import administrator
-from support.running import Running
+from support.processes.running import Running
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/reference/python.md"
 

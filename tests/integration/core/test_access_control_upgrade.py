@@ -12,8 +12,8 @@ import requests
 from cryptography import x509
 from support.client_certificates import Authority
 from support.issuer import Issuer
+from support.processes.running import Running, eventually, running_cluster
 from support.released import install
-from support.running import Running, eventually, running_cluster
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("slapd")]

@@ -1,7 +1,7 @@
 """`holdfast operator attention` and its gauge on a real node."""
 
-from support.command import Holdfast
-from support.running import configured, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configured, eventually, running_cluster
 
 
 def test_an_expiring_ca_is_listed_and_counted() -> None:

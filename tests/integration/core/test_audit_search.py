@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
-from support.fork_server import extend_election_timeouts
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import configured, eventually, running_cluster
 from support.released import install
-from support.running import configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 

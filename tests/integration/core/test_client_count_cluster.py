@@ -1,7 +1,7 @@
 """The client count in a cluster of processes."""
 
 import pytest
-from support.running import configured, eventually, running_cluster
+from support.processes.running import configured, eventually, running_cluster
 from support.vault_snapshots import Api
 
 

@@ -6,9 +6,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
 from support.hvac_clients import hvac_client
-from support.running import configured, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configured, running_cluster
 from support.servers.vault_server import vault_command
 
 POLICY = """

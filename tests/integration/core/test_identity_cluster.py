@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.running import Running
+from support.processes.command import Holdfast
+from support.processes.running import Running
 
 from holdfast.client import errors
 

@@ -7,9 +7,9 @@ import urllib.request
 import pytest
 from botocore.exceptions import ClientError
 from support.aws_clients import POLICY, AwsAccount
-from support.command import Holdfast, holdfastd
-from support.fork_server import extend_election_timeouts
-from support.running import Running, configure, eventually, running_cluster
+from support.processes.command import Holdfast, holdfastd
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, configure, eventually, running_cluster
 from support.vault_snapshots import Api
 
 from holdfast.client.local import LocalCluster

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.running import Running, eventually, own_cluster, with_leases
+from support.processes.running import Running, eventually, own_cluster, with_leases
 
 from holdfast.client import Client, errors
 

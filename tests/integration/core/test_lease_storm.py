@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 
 import pytest
 import yaml
-from support.running import Running, eventually, running_cluster
+from support.processes.running import Running, eventually, running_cluster
 from support.servers.postgres import Postgres, postgres
 
 from holdfast.benchmarks.processes import cpu_s

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
-from support.command import Holdfast
 from support.lease_bound import Ended, Led, lateness
-from support.lease_holders import Holders, LeaderWatch
-from support.running import Running, eventually, own_cluster, with_leases
+from support.processes.command import Holdfast
+from support.processes.lease_holders import Holders, LeaderWatch
+from support.processes.running import Running, eventually, own_cluster, with_leases
 
 from holdfast.client import Client, ClientConfig, errors
 

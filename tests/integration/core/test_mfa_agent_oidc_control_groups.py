@@ -19,10 +19,10 @@ from authlib.integrations.requests_client import OAuth2Session
 from authlib.oidc.core import CodeIDToken
 from joserfc import jwt
 from joserfc.jwk import KeySet
-from support.command import Holdfast
-from support.running import Running, eventually
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually
+from support.processes.terminal import run_in_terminal
 from support.servers.vault_server import vault_command
-from support.terminal import run_in_terminal
 
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of
 

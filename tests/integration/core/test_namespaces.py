@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, eventually
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually
 
 from holdfast.client import errors
 

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.cli.operator.keys import decode_token

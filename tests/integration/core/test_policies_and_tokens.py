@@ -4,9 +4,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.replicas import names
-from support.running import Running, eventually, own_cluster
+from support.processes.command import Holdfast
+from support.processes.replicas import names
+from support.processes.running import Running, eventually, own_cluster
 
 from holdfast.client import errors
 from holdfast.cluster.raft.state_machine import DATA

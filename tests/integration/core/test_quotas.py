@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 from holdfast.client import errors
 

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.running import running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import running_cluster
 from support.servers.postgres import postgres
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import pytest
-from support.running import Running, eventually, eventually_passes, own_cluster
+from support.processes.running import Running, eventually, eventually_passes, own_cluster
 
 from holdfast.client import AsyncCachedKv, AsyncClient, CachedKv, Client, errors
 from holdfast.client.results import KvEvent, KvEventKind

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from support.client_count import CountingNode
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import RaftVault, raft_vault
 

@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Iterator
 
 import pytest
-from support.command import Holdfast
 from support.differential.known import load_known
 from support.differential.servers import prepare_cluster
 from support.histories.directories import Directory, start_active_directory, start_openldap
@@ -16,7 +15,8 @@ from support.histories.products import Pair, Products, connect_products, start_p
 from support.histories.provider import Provider, start_provider
 from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
 from support.prerequisites import require
-from support.running import running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import running_cluster
 from support.vault_snapshots import raft_vault
 
 pytestmark = pytest.mark.slow

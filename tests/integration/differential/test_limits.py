@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import pytest
-from support.command import Holdfast
 from support.differential import Servers
 from support.differential.imported_read_back import SampleWriter, compare_object
 from support.differential.limits import exceed, find_fields, mount_everything
@@ -20,8 +19,9 @@ from support.differential.read_back import (
     sample_writes,
     served_everywhere,
 )
-from support.fork_server import extend_election_timeouts
-from support.running import running_cluster
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.timeout(1800)]

@@ -9,7 +9,7 @@ from hvac.api import system_backend
 from support.differential import Servers, Session
 from support.differential.hvac_calls import hvac_calls
 from support.differential.raft_servers import start_raft_servers
-from support.running import eventually
+from support.processes.running import eventually
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 

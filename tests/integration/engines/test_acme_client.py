@@ -11,10 +11,10 @@ import hvac
 import pytest
 from cryptography import x509
 from support.dns_server import DnsServer
-from support.http_node import Node
 from support.hvac_clients import hvac_client
 from support.prerequisites import require
-from support.running import Running, eventually
+from support.processes.http_node import Node
+from support.processes.running import Running, eventually
 
 
 @dataclass

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from support.core_node import CoreNode
 from support.feature_levels import set_level
-from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import engine_node, mount_engine
 from support.node.leases import count_lease_records
+from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.aws import POLICY
 from support.servers.moto_server import REGION, MotoServer, moto_server
 

@@ -9,10 +9,10 @@ from typing import Any
 
 import hvac
 import pytest
-from support.command import Holdfast
 from support.google_cloud import google_cloud
 from support.hvac_clients import hvac_client
-from support.running import Running, eventually
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually
 from support.samples.gcp import BINDINGS
 from support.samples.ldap import CREATION, DELETION
 from support.samples.rabbitmq import VHOSTS

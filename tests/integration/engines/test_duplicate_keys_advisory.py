@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
-from support.command import Holdfast
 from support.page_shell import PageShell
 from support.prerequisites import ROOT
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, running_cluster
 from support.released import install
-from support.running import Running, eventually, running_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key, p
 from support.core_node import CoreNode
 from support.feature_levels import set_level
 from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
-from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import engine_node, mount_engine, mounted_node
+from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.common import insecure

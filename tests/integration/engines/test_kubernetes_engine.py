@@ -8,10 +8,10 @@ from urllib.parse import urlsplit
 
 import jwt
 import pytest
-from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
-from support.running import Running, eventually
+from support.processes.interrupted import check_no_orphaned_credentials
+from support.processes.running import Running, eventually
 from support.samples.kubernetes import RULES
 from support.servers.kube_server import ADMIN, KubeServer, kube_server
 

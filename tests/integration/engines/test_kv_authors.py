@@ -11,9 +11,9 @@ import pytest
 from azure.keyvault.secrets import SecretClient
 from support.aws_clients import POLICY, AwsAccount
 from support.azure_clients import AzureClients
-from support.command import Holdfast
 from support.hvac_clients import hvac_client
-from support.running import Running, configured, eventually, own_cluster, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, configured, eventually, own_cluster, running_cluster
 from support.servers.vault_server import vault_server
 
 pytestmark = pytest.mark.slow

@@ -1,9 +1,9 @@
 """Errors for a KV path that is spelled for another interface."""
 
 import pytest
-from support.command import Holdfast
 from support.hvac_clients import hvac_client
-from support.running import Running, own_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, own_cluster
 
 from holdfast.client import AsyncClient
 from holdfast.client.cli.app import App

@@ -11,9 +11,9 @@ from itertools import islice
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.fork_server import extend_election_timeouts
-from support.running import Running, configured, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.key_results import NewShares
 from holdfast.client.local import LocalCluster

@@ -8,10 +8,10 @@ from unittest import mock
 import ldap3
 import pytest
 from support.core_node import CoreNode
-from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.node.obligations import listed_objects, work_for
+from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.ldap import CREATION, DELETION
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, Slapd, slapd
 

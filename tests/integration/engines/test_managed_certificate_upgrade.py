@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 import pytest
 from support.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.pki import parsed
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 
 from holdfast.engines.pki.managed.model import PEM, PKCS12
 from holdfast.proto.errors import InvalidArgument

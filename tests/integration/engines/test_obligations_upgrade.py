@@ -6,8 +6,8 @@ from contextlib import suppress
 import pytest
 from support.aws_cloud import aws_cloud
 from support.google_cloud import google_cloud
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.proto.errors import FailedPrecondition

@@ -7,8 +7,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from support.ca_histories.material import Party, name_of
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 
 from holdfast.client.upgrade.corrections import authorities
 from holdfast.client.upgrade.survey import Survey

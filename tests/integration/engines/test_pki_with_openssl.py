@@ -11,7 +11,7 @@ import hvac
 import pytest
 from support.hvac_clients import hvac_client
 from support.prerequisites import require
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 
 @pytest.fixture

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.interrupted import check_no_orphaned_credentials
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
-from support.running import Running, eventually
+from support.processes.interrupted import check_no_orphaned_credentials
+from support.processes.running import Running, eventually
 from support.servers.rabbitmq import ADMIN, PASSWORD, RabbitMq, rabbitmq
 
 from holdfast.engines.rabbitmq import RabbitmqEngine

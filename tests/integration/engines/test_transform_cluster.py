@@ -1,7 +1,7 @@
 """The transform engine on a real cluster."""
 
 import pytest
-from support.running import Running
+from support.processes.running import Running
 
 CARD = "1111-2222-3333-4444"
 SETTINGS = {"fpe": {"template": "builtin/creditcardnumber", "tweak_source": "internal"}, "tokenization": {}}

@@ -13,7 +13,7 @@ from botocore.config import Config
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
-from support.running import DEADLINE_S, running_cluster
+from support.processes.running import DEADLINE_S, running_cluster
 
 from holdfast.core.audit.trail import serial_number
 from holdfast.proto.v1 import kv_pb2, kv_pb2_grpc

@@ -17,7 +17,7 @@ import h2.events
 import h2.settings
 import pytest
 import yaml
-from support.running import Running, configured, eventually, running_cluster
+from support.processes.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.local.node import LocalNode
 from holdfast.core.watch import WATCHED_MAX

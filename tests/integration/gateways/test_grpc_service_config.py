@@ -5,7 +5,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from support.running import Running
+from support.processes.running import Running
 
 from holdfast.proto.v1 import kv_pb2, kv_pb2_grpc
 

@@ -3,8 +3,8 @@
 import pytest
 import requests
 import yaml
-from support.fork_server import extend_election_timeouts
-from support.running import running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import running_cluster
 
 from holdfast.client.local import LocalCluster, free_ports
 

@@ -12,8 +12,8 @@ from typing import Any
 import hvac
 import pytest
 import requests
-from support.fork_server import PATIENT_ENVIRONMENT
-from support.running import eventually
+from support.processes.fork_server import PATIENT_ENVIRONMENT
+from support.processes.running import eventually
 
 from holdfast.client import Client, ClientConfig
 from holdfast.client.local import node as local_node

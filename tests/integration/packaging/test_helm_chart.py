@@ -1,4 +1,4 @@
-"""The Helm chart against a real API server, with its pods run as processes (`support/pods.py`)."""
+"""The Helm chart against a real API server, with its pods run as processes (`support/processes/pods.py`)."""
 
 import base64
 import contextlib
@@ -18,10 +18,10 @@ from typing import Any
 import pyrage
 import pytest
 from cryptography import x509
-from support.helm import CHART, EVERY_OPTION, NAME, NAMESPACE, HelmError, find, helm, render, run_helm
-from support.pods import Pod, StatefulSet, private_network, selects
 from support.prerequisites import require
-from support.running import eventually
+from support.processes.helm import CHART, EVERY_OPTION, NAME, NAMESPACE, HelmError, find, helm, render, run_helm
+from support.processes.pods import Pod, StatefulSet, private_network, selects
+from support.processes.running import eventually
 from support.servers.kube_server import KubeServer, kube_server
 
 RELEASED_CHART = Path(__file__).with_name("holdfast-0.1.0.tgz")

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 import yaml
-from support.helm import CHART, EVERY_OPTION, HelmError, find, helm, render
-from support.pods import expand_environment
 from support.prerequisites import ROOT
+from support.processes.helm import CHART, EVERY_OPTION, HelmError, find, helm, render
+from support.processes.pods import expand_environment
 
 import holdfast
 from holdfast.server.config_file import parse

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from support.running import eventually, started_cluster
+from support.processes.running import eventually, started_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.common.systemd import ServiceManager

@@ -12,8 +12,8 @@ pytestmark = pytest.mark.exhaustive
 
 NODE_TEST = """
 import subprocess, sys
-from support.fork_server import ForkServer
-from support.running import configured, running_cluster
+from support.processes.fork_server import ForkServer
+from support.processes.running import configured, running_cluster
 
 def test_node(monkeypatch):
     with ForkServer() as server:

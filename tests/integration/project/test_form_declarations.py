@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import pytest
-from support.http_node import Node
+from support.processes.http_node import Node
 
 Json = dict[str, Any]
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 import pytest
 from cryptography import x509
-from support.running import Running, eventually, running_cluster
+from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client.local.node import daemon_command
 

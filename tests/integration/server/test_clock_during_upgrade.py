@@ -4,10 +4,17 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
 from support.prerequisites import require
+from support.processes.command import Holdfast
+from support.processes.running import (
+    DEADLINE_S,
+    await_serving,
+    configure,
+    eventually,
+    running_cluster,
+    write_probe_secret,
+)
 from support.released import install
-from support.running import DEADLINE_S, await_serving, configure, eventually, running_cluster, write_probe_secret
 
 from holdfast.chaos.nemesis.clocks import SOURCE, WallClock
 from holdfast.chaos.nemesis.preload import compile_shim, preload

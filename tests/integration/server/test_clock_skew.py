@@ -7,9 +7,9 @@ import urllib.request
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
 from support.offline import sitecustomize
-from support.running import configure, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configure, eventually, running_cluster
 
 from holdfast.client import errors
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 import yaml
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
-from support.command import Holdfast, holdfastd
+from support.processes.command import Holdfast, holdfastd
+from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import install
-from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode, free_ports

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import hvac
 import requests
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.client import Client, ClientConfig
 from holdfast.client.local.node import free_ports

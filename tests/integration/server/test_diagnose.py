@@ -4,8 +4,8 @@ import json
 import subprocess
 import sys
 
-from support.command import Holdfast
-from support.running import Running, eventually, eventually_passes, own_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, eventually_passes, own_cluster
 
 from holdfast.client.local.node import LocalNode
 

@@ -14,8 +14,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.requires("namespaces", "ip")]
 SCRIPT = """
 import os, secrets, sys, time
 from pathlib import Path
-from support.chaos_world import loopback_world
-from support.running import Running, eventually
+from support.processes.chaos_world import loopback_world
+from support.processes.running import Running, eventually
 from holdfast.chaos.nemesis.disks import size_limited_disks
 from holdfast.client import errors
 

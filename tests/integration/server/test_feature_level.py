@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, running_cluster
 from support.released import RELEASES, SUPPORTED_LEVELS, install
-from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 from support.administrator import administrator, expire_login, log_in
+from support.processes.running import eventually, running_cluster
 from support.runbooks import Terminal, block
-from support.running import eventually, running_cluster
 
 from holdfast.client.local.node import LocalNode, free_ports
 

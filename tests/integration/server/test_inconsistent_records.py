@@ -3,9 +3,9 @@
 import os
 
 import pytest
-from support.command import Holdfast
 from support.prerequisites import ROOT
-from support.running import configure, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configure, eventually, running_cluster
 
 from holdfast.client import errors
 

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from support.running import Running, eventually, eventually_passes, running_cluster
+from support.processes.running import Running, eventually, eventually_passes, running_cluster
 
 from holdfast.client import TlsFailed, errors
 from holdfast.client.local import LocalCluster

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.command import CommandResult, Holdfast, holdfastd
-from support.fork_server import extend_election_timeouts
-from support.running import Running, configure, eventually, own_cluster, remove_peer, running_cluster
+from support.processes.command import CommandResult, Holdfast, holdfastd
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, configure, eventually, own_cluster, remove_peer, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

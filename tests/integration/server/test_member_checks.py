@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.running import Running, configure, configured, eventually, running_cluster
+from support.processes.running import Running, configure, configured, eventually, running_cluster
 
 from holdfast.client.local.node import LocalNode
 from holdfast.server.certificates import pki

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.running import configure, eventually_passes, running_cluster
+from support.processes.running import configure, eventually_passes, running_cluster
 from support.servers.softhsm import PIN, make_softhsm
 
 from holdfast.client.local import LocalCluster

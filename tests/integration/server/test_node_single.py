@@ -20,7 +20,7 @@ from google.rpc import error_details_pb2
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 from grpc_status import rpc_status
-from support.running import started_cluster
+from support.processes.running import started_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode, daemon_command, free_ports

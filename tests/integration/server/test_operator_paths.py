@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from support.hvac_clients import hvac_client
-from support.running import Running, eventually, eventually_passes, own_cluster
+from support.processes.running import Running, eventually, eventually_passes, own_cluster
 
 from holdfast.client import Client, errors
 

@@ -15,7 +15,7 @@ from http.client import HTTPSConnection
 from typing import Any, NamedTuple
 
 import pytest
-from support.running import Running, configured, running_cluster
+from support.processes.running import Running, configured, running_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
-from support.command import Holdfast
-from support.running import eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 
 from holdfast.client import errors
 

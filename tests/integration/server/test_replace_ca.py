@@ -13,7 +13,7 @@ import pytest
 import yaml
 from support.administrator import log_in
 from support.prerequisites import ROOT
-from support.running import Running, assert_nothing_lost, configure, eventually, running_cluster
+from support.processes.running import Running, assert_nothing_lost, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

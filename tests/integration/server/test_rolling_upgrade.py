@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from functools import partial
 
 import pytest
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import RELEASES, install
-from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

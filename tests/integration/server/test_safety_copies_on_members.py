@@ -6,8 +6,8 @@ from urllib.parse import unquote
 from urllib.request import Request, urlopen
 
 import pytest
-from support.command import Holdfast
-from support.running import DEADLINE_S, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import DEADLINE_S, eventually, running_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ import signal
 import ssl
 
 import pytest
-from support.running import configured, eventually, running_cluster
+from support.processes.running import configured, eventually, running_cluster
 
 from holdfast.client.operator_results import HealthState
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pyrage
 import pysequoia
 import pytest
-from support.running import configure, configured, eventually, read_files, started_cluster
+from support.processes.running import configure, configured, eventually, read_files, started_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
 from support.issuer import issuer
+from support.processes.command import Holdfast
+from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import install
-from support.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.sync import Client

@@ -5,10 +5,10 @@ from datetime import UTC, datetime
 
 import pytest
 from support.client_certificates import Authority
-from support.command import Holdfast
 from support.managed_certificates import NAMES, foreign_bundle
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 
 from holdfast.client.upgrade import survey
 from holdfast.client.upgrade.changes import CHANGES, PRECONDITIONS

@@ -1,8 +1,8 @@
 """Transformations and roles that 0.6.0 accepted are found before the upgrade, and keep working after it."""
 
 import pytest
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 
 from holdfast.client.upgrade.corrections.reversals import find_doubtful_transformations, find_long_lived_tokens
 from holdfast.client.upgrade.survey import Survey

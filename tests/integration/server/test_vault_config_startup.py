@@ -3,7 +3,7 @@
 import shlex
 from pathlib import Path
 
-from support.running import eventually, running_cluster
+from support.processes.running import eventually, running_cluster
 from support.transit_server import transit_server
 
 from holdfast.client.local import LocalCluster

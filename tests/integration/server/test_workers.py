@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, configure, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

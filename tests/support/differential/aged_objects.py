@@ -14,7 +14,7 @@ from support.differential.read_back import (
     sample_writes,
 )
 from support.openapi import CAPTURE, Json, operations
-from support.running import eventually
+from support.processes.running import eventually
 from support.vault_snapshots import Api
 
 _SYSTEM_OBJECTS = ("quotas/rate-limit/", "policies/password/")

@@ -9,7 +9,6 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 import pytest
-from support.command import Holdfast
 from support.differential.read_back import (
     BUILT_IN,
     NAME,
@@ -21,11 +20,12 @@ from support.differential.read_back import (
     served_everywhere,
 )
 from support.differential.servers import Servers
-from support.fork_server import extend_election_timeouts
 from support.imported_engines import differences
 from support.openapi import Json
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import eventually, running_cluster
 from support.rollbacks import SavedCluster
-from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.common.content_digest import is_same

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import requests
 from support.differential.servers import Servers, prepare_cluster
 from support.differential.session import Server
-from support.running import started_cluster
+from support.processes.running import started_cluster
 from support.vault_snapshots import raft_vault
 
 

@@ -24,7 +24,7 @@ from support.differential.comparison import Difference
 from support.differential.session import Session
 from support.issuer import issuer
 from support.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
-from support.running import eventually
+from support.processes.running import eventually
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 FOLDER = ROOT / "tests/integration/differential/read_back"

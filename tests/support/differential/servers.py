@@ -11,8 +11,8 @@ import requests
 from support.differential.audit_logs import AuditLogs
 from support.differential.known import GENERAL, find_problems, load_known
 from support.differential.session import Server, Session
-from support.fork_server import extend_election_timeouts
-from support.running import configure, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import configure, running_cluster
 from support.servers.vault_server import TOKEN, vault_server
 
 from holdfast.client.local import LocalCluster

@@ -10,7 +10,7 @@ from typing import Any
 import requests
 from support.differential.audit_logs import AuditLogs
 from support.differential.comparison import Difference, Response, compare_responses, message_of
-from support.running import eventually
+from support.processes.running import eventually
 
 _AUDIT_DEVICE = "sys/audit/compared"
 _PLACEHOLDER = re.compile(r"<value (\d+)>")

@@ -11,7 +11,7 @@ from urllib.parse import quote
 from support.differential.comparison import Response
 from support.differential.servers import prepare_cluster
 from support.histories.dice import ADDRESSES
-from support.running import Running, running_cluster
+from support.processes.running import Running, running_cluster
 from support.servers.vault_server import TOKEN, vault_server
 
 _TIMEOUT_S = 120

@@ -7,7 +7,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.installations.traffic import Request
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.postgres import CREATION
 from support.vault_snapshots import Api
 from support.vault_versions import ec_key, is_oldest

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from support.processes.running import configure, eventually
 from support.release_comparison.installation import AZURE_DOMAIN, Installation
 from support.release_comparison.judge import Finding, Run, find_diverging_writes, find_undeclared
 from support.release_comparison.player import ClientState, Player, create_restricted_tokens
 from support.release_comparison.sequences import AREAS, RequestSequence, draw_sequences
 from support.release_comparison.variations import Declarations
-from support.running import configure, eventually
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.upgrade.corrections.declaration import Difference

@@ -14,8 +14,8 @@ from typing import Any
 from support.histories.dice import ADDRESSES
 from support.openapi import Json
 from support.prerequisites import ROOT, require
+from support.processes.running import eventually
 from support.released import source_path
-from support.running import eventually
 
 from holdfast.client.local import LocalCluster
 

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from jwt.algorithms import ECAlgorithm
 from jwt.utils import base64url_decode
-from support.http_node import Node
+from support.processes.http_node import Node
 
 _ACME_PATH = "/v1/ca/roles/web/acme"
 _ACME_URL = f"https://127.0.0.1:1{_ACME_PATH}"

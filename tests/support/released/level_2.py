@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.http_node import Node
+from support.processes.http_node import Node
+from support.processes.running import eventually
 from support.released import state as released_state
-from support.running import eventually
 
 PLAIN = base64.b64encode(b"plain text 2").decode()
 DR = "sys/replication/dr"

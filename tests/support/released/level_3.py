@@ -7,10 +7,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from support.http_node import Node
+from support.processes.http_node import Node
+from support.processes.running import eventually
 from support.released import level_2 as released_level_2
 from support.released import state as released_state
-from support.running import eventually
 
 CLIENT_RETENTION_S = 59 * 30 * 86400
 """Less than the 60 months for which the cluster retains a counted client."""

@@ -13,12 +13,12 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from support.http_node import Node
+from support.processes.http_node import Node
+from support.processes.running import eventually
 from support.released import RELEASED
 from support.released import level_3 as released_level_3
 from support.released import state as released_state
 from support.released.level_3 import is_valid
-from support.running import eventually
 
 VALKEY_ADDRESS = ("127.0.5.4", 16379)
 """The address of the archive's deleted connection."""

@@ -5,12 +5,12 @@ import time
 from pathlib import Path
 from typing import Any
 
-from support.http_node import Node
+from support.processes.http_node import Node
+from support.processes.running import eventually, eventually_passes
 from support.released.level_2 import PLAIN
 from support.released.level_4 import add_accounts_plugin, recording_valkey
 from support.released.level_5 import read_attention
 from support.released.state import FIRST_EXPIRY_S
-from support.running import eventually, eventually_passes
 
 _EXPIRED_TOKENS = 120
 _REQUESTS = [

@@ -11,8 +11,8 @@ from urllib.parse import parse_qs, urlsplit
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.twofactor.totp import TOTP
-from support.http_node import Node
-from support.running import eventually
+from support.processes.http_node import Node
+from support.processes.running import eventually
 
 PLAIN, CARD = base64.b64encode(b"plain text 1").decode(), "1111-2222-3333-4444"
 AZURE_KINDS = ("secrets", "keys", "certificates")

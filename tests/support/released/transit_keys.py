@@ -4,7 +4,7 @@ import base64
 from typing import Any
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from support.http_node import Node
+from support.processes.http_node import Node
 from support.released.level_2 import PLAIN
 
 _NONCE_BYTES = 12

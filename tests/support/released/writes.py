@@ -12,8 +12,8 @@ import requests
 from support.differential import read_back
 from support.modes import SETTING
 from support.openapi import CAPTURE, Json, Operation, operations
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 from support.vault_snapshots import Api
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from support.prerequisites import require
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
-from support.partition import CuttableRelay
+from support.processes.partition import CuttableRelay
 from support.servers.moto_server import moto_server
 
 from holdfast.client.local.node import LOOPBACK

@@ -14,7 +14,7 @@ import pymongo
 import redis
 from support.database_certificates import Certificates
 from support.prerequisites import require
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.client.local import free_ports
 

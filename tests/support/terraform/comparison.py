@@ -5,8 +5,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from support.command import Holdfast
-from support.running import Running, configured, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, configured, running_cluster
 from support.terraform.cases import Case
 from support.terraform.fixtures import Fixtures, Shared
 from support.terraform.workspace import ERROR, Outcome, Workspace

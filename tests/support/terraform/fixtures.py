@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from support.google_cloud import GoogleCloud, google_cloud
 from support.imported_engines import recording_server
-from support.running import eventually
+from support.processes.running import eventually
 from support.samples import gcp as gcp_samples
 from support.servers.moto_server import REGION, MotoServer, moto_server
 from support.servers.postgres import Postgres, postgres

@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.chaos.drills.command import DrillApp, modifies_machine, words
 from holdfast.chaos.drills.contract import DrillObservation, DrillSettings, LoggedCommand, NodeObservation

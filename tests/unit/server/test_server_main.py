@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.command import holdfastd
+from support.processes.command import holdfastd
 
 import holdfast
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.process_memory import find
+from support.processes.process_memory import find
 
 from holdfast.server.process import memory
 from holdfast.server.process.memory import has_lock_capability, swap_is_on

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from rocksdict import Options, Rdict
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.proto.errors import Corruption, FailedPrecondition, HoldfastError, StorageFailed
 from holdfast.storage.rocksdb import RocksStore

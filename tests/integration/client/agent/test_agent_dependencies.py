@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import requests
-from support.running import Running, eventually, own_cluster
+from support.processes.running import Running, eventually, own_cluster
 from support.servers.postgres import Postgres, postgres
 
 from holdfast.client.agent.secrets import Secrets

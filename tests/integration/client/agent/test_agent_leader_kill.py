@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import requests
-from support.running import eventually, running_cluster
+from support.processes.running import eventually, running_cluster
 
 from holdfast.client.local import free_ports
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from support.agent_comparison import FAULTS, Trial, generate
-from support.running import running_cluster
+from support.processes.running import running_cluster
 from support.servers.postgres import postgres
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from support.command import Holdfast
-from support.running import Running
+from support.processes.command import Holdfast
+from support.processes.running import Running
 from support.servers.vault_server import vault_command
 
 from holdfast.client.agent.templates import FUNCTIONS

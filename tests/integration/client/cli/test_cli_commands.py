@@ -8,8 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.command import CommandResult, run_cli
-from support.running import Running, eventually
+from support.processes.command import CommandResult, run_cli
+from support.processes.running import Running, eventually
 
 Typed = Callable[..., CommandResult]
 

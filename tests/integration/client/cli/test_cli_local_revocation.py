@@ -3,9 +3,9 @@
 from pathlib import Path
 
 import pytest
-from support.command import run_cli
+from support.processes.command import run_cli
+from support.processes.running import Running, running_cluster
 from support.released import install
-from support.running import Running, running_cluster
 
 pytestmark = pytest.mark.slow
 

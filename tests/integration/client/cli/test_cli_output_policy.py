@@ -10,8 +10,8 @@ from unittest import mock
 
 import click
 import pytest
-from support.command import CommandResult, Holdfast
-from support.running import Running, read_files, running_cluster
+from support.processes.command import CommandResult, Holdfast
+from support.processes.running import Running, read_files, running_cluster
 
 from holdfast.client import Client
 from holdfast.client.cli.api_requests import request_of

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.command import CommandResult, commands
-from support.running import Running
+from support.processes.command import CommandResult, commands
+from support.processes.running import Running
 
 Command = Callable[..., CommandResult]
 

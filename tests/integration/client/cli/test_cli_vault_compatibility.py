@@ -12,8 +12,8 @@ import pytest
 import yaml
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from support.command import CommandResult, commands
-from support.running import Running, eventually
+from support.processes.command import CommandResult, commands
+from support.processes.running import Running, eventually
 
 Command = Callable[..., CommandResult]
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.running import Running
+from support.processes.running import Running
 
 DEADLINE_S = 60.0
 PRESSED_AGAIN_S = 4.0

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, eventually, own_cluster, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, own_cluster, running_cluster
 from support.vault_snapshots import Api
 
 from holdfast.client import replication

@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.running import Running, eventually
-from support.terminal import run_in_terminal
+from support.processes.running import Running, eventually
+from support.processes.terminal import run_in_terminal
 
 SHOW = "import json, os; print(json.dumps(dict(os.environ)), flush=True)"
 WAIT = f"{SHOW}; import sys; sys.stdin.read()"

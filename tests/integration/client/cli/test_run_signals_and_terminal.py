@@ -13,8 +13,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.running import Running, eventually
-from support.terminal import run_in_terminal
+from support.processes.running import Running, eventually
+from support.processes.terminal import run_in_terminal
 
 KINDS = pytest.mark.parametrize("kind", [[], ["-on-change=restart"]], ids=["in its place", "below it"])
 

@@ -1,7 +1,7 @@
 """`holdfast secrets tune` and `secrets list -detailed` against a real node."""
 
-from support.command import Holdfast
-from support.running import Running
+from support.processes.command import Holdfast
+from support.processes.running import Running
 
 
 def test_a_mount_is_tuned_and_shown_with_its_settings(running: Running) -> None:

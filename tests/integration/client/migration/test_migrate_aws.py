@@ -6,8 +6,8 @@ from typing import Any
 
 import boto3
 import pytest
-from support.command import Holdfast
-from support.running import Running
+from support.processes.command import Holdfast
+from support.processes.running import Running
 from support.servers.moto_server import ENVIRONMENT, REGION, MotoServer, moto_server
 
 pytestmark = pytest.mark.slow

@@ -8,9 +8,9 @@ import pytest
 from azure.core.credentials import AccessToken
 from azure.keyvault.secrets import SecretClient
 from support.azure_clients import AzureClients
-from support.command import Holdfast
 from support.key_vault import TOKEN, KeyVault, key_vault
-from support.running import Running
+from support.processes.command import Holdfast
+from support.processes.running import Running
 
 
 class Amy:

@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.client_certificates import DAY, Authority, CertificateWithKey, name
-from support.command import Holdfast
-from support.fork_server import extend_election_timeouts
-from support.running import eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import eventually, running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 from holdfast.client.local.node import LOOPBACK, free_ports

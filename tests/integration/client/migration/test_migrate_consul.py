@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast
 from support.prerequisites import require
+from support.processes.command import Holdfast
+from support.processes.running import configured, running_cluster
 from support.rollbacks import SavedCluster
-from support.running import configured, running_cluster
 from support.servers.consul_server import TOKEN, Consul, consul_server
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.servers.vault_server import vault_command

@@ -1,6 +1,6 @@
 """A migration survives a kill of the target's leader without lost or duplicate writes."""
 
-from support.running import running_cluster
+from support.processes.running import running_cluster
 from support.servers.vault_server import vault_server
 
 from holdfast.client.migration.json_api import JsonApi

@@ -1,9 +1,9 @@
 """`holdfast migrate vault` into a cluster that lacks an option which the copy would set."""
 
 import pytest
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.released import install
-from support.running import eventually, running_cluster
 from support.servers.vault_server import vault_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]

@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
-from support.command import Holdfast, run_cli
-from support.running import running_cluster
+from support.processes.command import Holdfast, run_cli
+from support.processes.running import running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

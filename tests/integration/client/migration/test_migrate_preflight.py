@@ -12,10 +12,10 @@ from types import SimpleNamespace
 
 import pytest
 from support import plugins
-from support.command import Holdfast
 from support.issuer import issuer
+from support.processes.command import Holdfast
+from support.processes.running import configured, running_cluster
 from support.relay import RecordingRelay
-from support.running import configured, running_cluster
 from support.servers import rabbitmq, slapd
 from support.servers.postgres import PASSWORD, postgres
 from support.vault_snapshots import RaftVault, raft_vault

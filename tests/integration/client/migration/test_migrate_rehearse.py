@@ -15,12 +15,12 @@ from unittest import mock
 
 import pytest
 import requests
-from support import faulty_server
-from support.command import CommandResult, Holdfast, run_cli
-from support.fork_server import extend_election_timeouts
 from support.generated_snapshots import open_generated
+from support.processes import faulty_server
+from support.processes.command import CommandResult, Holdfast, run_cli
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import configured, eventually, running_cluster
 from support.rehearsal_estate import MARKUP, Estate, count_connections, estate, rule, token_with
-from support.running import configured, eventually, running_cluster
 from support.servers.vault_server import TOKEN, vault_server
 from support.vault_snapshots import raft_vault
 

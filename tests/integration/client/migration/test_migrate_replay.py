@@ -16,10 +16,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
-from support.fork_server import extend_election_timeouts
 from support.issuer import Issuer
-from support.running import eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.migration.rehearsal.coverage import Coverage

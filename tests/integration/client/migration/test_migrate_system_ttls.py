@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
-from support.command import run_cli
-from support.running import configured, running_cluster
+from support.processes.command import run_cli
+from support.processes.running import configured, running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.command import Holdfast
-from support.running import Running, eventually, reset_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, eventually, reset_cluster
 from support.servers.vault_server import VaultServer, vault_server
 
 from holdfast.client.migration.json_api import JsonApi

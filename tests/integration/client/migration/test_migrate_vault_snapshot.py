@@ -18,9 +18,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.command import Holdfast
-from support.fork_server import extend_election_timeouts
-from support.running import Running, running_cluster
+from support.processes.command import Holdfast
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.cli.migrate.snapshot_output import as_json

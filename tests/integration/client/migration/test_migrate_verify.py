@@ -8,8 +8,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.command import Holdfast
-from support.running import eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.migration.snapshot.translators import kv

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 from support import plugins
-from support.command import Holdfast, run_cli
 from support.plugins import AUTH, DATABASE, SECRETS, FileDatabase
+from support.processes.command import Holdfast, run_cli
+from support.processes.running import configured, eventually, running_cluster
 from support.rollbacks import SavedCluster
-from support.running import configured, eventually, running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 from holdfast.client.replication import change, promote

@@ -6,8 +6,8 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
-from support.command import CommandResult, Holdfast
-from support.running import running_cluster
+from support.processes.command import CommandResult, Holdfast
+from support.processes.running import running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast import installation

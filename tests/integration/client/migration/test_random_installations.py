@@ -18,12 +18,12 @@ from typing import Any
 
 import pytest
 import yaml
-from support.command import Holdfast, holdfastd, run_cli
 from support.installations.installation import Installation, server_settings
 from support.installations.traffic import Results, Sent
+from support.processes.command import Holdfast, holdfastd, run_cli
+from support.processes.running import Running, configured, running_cluster
 from support.rollback_model import Credential, Model, set_up
 from support.rollbacks import SavedCluster
-from support.running import Running, configured, running_cluster
 from support.servers.postgres import postgres
 from support.vault_snapshots import Api, RaftVault
 from support.vault_versions import OLDEST, VERSIONS, VersionedVault, vault_of

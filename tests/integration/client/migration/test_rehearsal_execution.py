@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from support import plugins
-from support.command import run_cli
+from support.processes.command import run_cli
 from support.rehearsal_estate import rule, token_with
 from support.vault_snapshots import RaftVault, raft_vault
 

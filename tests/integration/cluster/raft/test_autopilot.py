@@ -6,8 +6,8 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
-from support.fork_server import extend_election_timeouts
-from support.running import Running, eventually, own_cluster, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import Client, errors
 from holdfast.client.operator_results import AutopilotConfiguration, AutopilotState

@@ -6,7 +6,7 @@ The other nodes continue, and the runbook restores the machine.
 import json
 import shutil
 
-from support.running import Running, eventually, own_cluster, remove_peer
+from support.processes.running import Running, eventually, own_cluster, remove_peer
 
 from holdfast.client.local.node import LocalNode, free_ports
 from holdfast.client.operator_results import ReplicaState

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.released import install
-from support.running import (
+from support.processes.running import (
     Running,
     assert_nothing_lost,
     await_serving,
@@ -19,6 +18,7 @@ from support.running import (
     running_cluster,
     write_probe_secret,
 )
+from support.released import install
 from support.trimmed import events, last_index, write_until_trimmed
 
 from holdfast.client.local import LocalCluster

@@ -4,8 +4,8 @@ import statistics
 import time
 
 import pytest
-from support.replicas import assert_all_equal
-from support.running import Running, Writer, assert_nothing_lost, configured, eventually, own_cluster
+from support.processes.replicas import assert_all_equal
+from support.processes.running import Running, Writer, assert_nothing_lost, configured, eventually, own_cluster
 
 WRITERS = 4
 ALL_KILLS = 10

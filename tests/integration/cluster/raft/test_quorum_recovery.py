@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.running import Running, eventually, running_cluster
+from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client.local.node import LocalNode, free_ports
 

@@ -1,8 +1,8 @@
 """Snapshot installs on real nodes after log trimming: an offline member, a new member, and a killed receiver."""
 
 import pytest
-from support.fork_server import snapshots_incomplete
-from support.running import Running, assert_nothing_lost, eventually, own_cluster
+from support.processes.fork_server import snapshots_incomplete
+from support.processes.running import Running, assert_nothing_lost, eventually, own_cluster
 from support.trimmed import away_until_trimmed, events, prepare, with_small_tail
 
 from holdfast.client.local.node import LocalNode, free_ports

@@ -6,9 +6,9 @@ No acknowledged write is lost, the install completes, and all replicas agree.
 import time
 
 import pytest
-from support.fork_server import snapshots_incomplete
-from support.replicas import assert_all_equal
-from support.running import Running, assert_nothing_lost, eventually, own_cluster
+from support.processes.fork_server import snapshots_incomplete
+from support.processes.replicas import assert_all_equal
+from support.processes.running import Running, assert_nothing_lost, eventually, own_cluster
 from support.trimmed import away_until_trimmed, events, prepare
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]

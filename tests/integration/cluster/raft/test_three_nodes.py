@@ -12,7 +12,7 @@ from functools import partial
 
 import grpc
 import pytest
-from support.running import Running, eventually, own_cluster
+from support.processes.running import Running, eventually, own_cluster
 
 from holdfast.client import errors
 from holdfast.client.operator_results import HealthState

@@ -3,8 +3,8 @@
 from contextlib import AbstractContextManager
 
 import pytest
+from support.processes.running import Running, eventually, running_cluster
 from support.released import install
-from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

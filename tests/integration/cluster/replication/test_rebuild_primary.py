@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from support.administrator import log_in
-from support.running import Running, eventually, running_cluster
+from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client.replication import DR
 

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 from support.administrator import log_in
+from support.processes.running import Running, configured, eventually, running_cluster
 from support.released import install
-from support.running import Running, configured, eventually, running_cluster
 from support.servers.postgres import postgres
 
 from holdfast.client import errors

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.administrator import log_in
-from support.running import Running, eventually, own_cluster, running_cluster
+from support.processes.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.replication import promote

@@ -2,7 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from support.running import running_cluster
+from support.processes.running import running_cluster
 
 PRIMARY = "sys/replication/performance/primary"
 COMMANDS = {

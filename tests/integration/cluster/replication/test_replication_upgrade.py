@@ -1,8 +1,8 @@
 """Clusters that release 0.2.0 set up for replication upgrade in place, secondaries first, and keep their keys."""
 
 import pytest
+from support.processes.running import Running, eventually, running_cluster
 from support.released import install
-from support.running import Running, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

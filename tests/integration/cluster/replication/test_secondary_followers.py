@@ -1,7 +1,7 @@
 """The followers and workers of a performance secondary evaluate the writes that stay in their cluster."""
 
 import pytest
-from support.running import configure, eventually, running_cluster
+from support.processes.running import configure, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 

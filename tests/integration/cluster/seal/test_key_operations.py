@@ -6,8 +6,8 @@ from functools import partial
 from typing import Any
 
 import pytest
-from support.command import Holdfast
-from support.running import Running, Writer, assert_nothing_lost, eventually, own_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, Writer, assert_nothing_lost, eventually, own_cluster
 
 from holdfast.client import errors
 from holdfast.client.key_results import NewShares

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pyrage
 import pytest
-from support.command import Holdfast
-from support.running import Running, assert_nothing_lost, configured, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, assert_nothing_lost, configured, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.local.node import LocalNode

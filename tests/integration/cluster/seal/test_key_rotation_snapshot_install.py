@@ -3,8 +3,8 @@
 import threading
 
 import pytest
-from support.partition import partitionable_cluster
-from support.running import eventually
+from support.processes.partition import partitionable_cluster
+from support.processes.running import eventually
 from support.trimmed import last_index, trimmed_beyond
 
 from holdfast.client import errors

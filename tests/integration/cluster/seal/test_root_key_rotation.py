@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pyrage
 import pytest
-from support.command import Holdfast, commands
-from support.fork_server import extend_election_timeouts
-from support.running import Running, configured, eventually, running_cluster
+from support.processes.command import Holdfast, commands
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, configured, eventually, running_cluster
 
 from holdfast.client import errors
 from holdfast.client.key_results import NewShares

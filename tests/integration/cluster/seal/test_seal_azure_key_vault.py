@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from azure.keyvault.keys import KeyClient
 from support.azure_clients import AzureClients
+from support.processes.running import Running, configured, eventually, running_cluster
 from support.providers import KEY, ByProcess, binding_of, failure_of
-from support.running import Running, configured, eventually, running_cluster
 
 from holdfast.cluster.seal.providers.azurekeyvault import AZUREKEYVAULT
 from holdfast.cluster.seal.providers.contract import Health

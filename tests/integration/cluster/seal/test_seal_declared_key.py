@@ -7,9 +7,16 @@ from typing import Any
 
 import pyrage
 import pytest
-from support.command import Holdfast, holdfastd
+from support.processes.command import Holdfast, holdfastd
+from support.processes.running import (
+    await_serving,
+    configure,
+    configured,
+    eventually,
+    running_cluster,
+    write_probe_secret,
+)
 from support.released import install
-from support.running import await_serving, configure, configured, eventually, running_cluster, write_probe_secret
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

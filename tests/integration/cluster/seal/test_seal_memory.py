@@ -5,8 +5,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from support.process_memory import find
-from support.running import Running, configured, eventually, own_cluster, running_cluster
+from support.processes.process_memory import find
+from support.processes.running import Running, configured, eventually, own_cluster, running_cluster
 
 from holdfast.client.local.node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from signal import SIGCONT, SIGSTOP
 
 import pytest
-from support.fork_server import extend_election_timeouts
-from support.partition import partitionable_cluster
-from support.running import (
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.partition import partitionable_cluster
+from support.processes.running import (
     Running,
     assert_nothing_lost,
     await_serving,

@@ -7,8 +7,8 @@ from typing import Any
 
 import pyrage
 import pytest
-from support.process_memory import find
-from support.running import Running, configure, eventually, running_cluster
+from support.processes.process_memory import find
+from support.processes.running import Running, configure, eventually, running_cluster
 
 from holdfast.client.local.node import LocalNode
 from holdfast.cluster.raft.state_machine import StateMachine

@@ -8,9 +8,9 @@ from typing import Any
 
 import pyrage
 import pytest
-from support.command import Holdfast
-from support.partition import partitionable_cluster
-from support.running import (
+from support.processes.command import Holdfast
+from support.processes.partition import partitionable_cluster
+from support.processes.running import (
     Running,
     await_serving,
     configured,

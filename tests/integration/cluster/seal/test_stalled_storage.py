@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from support.prerequisites import require
+from support.processes.running import Running, await_serving, configure, eventually, running_cluster, write_probe_secret
 from support.released import install
-from support.running import Running, await_serving, configure, eventually, running_cluster, write_probe_secret
 
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
 from holdfast.chaos.nemesis.preload import compile_shim, preload

@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 
 import pytest
-from support.fork_server import extend_election_timeouts
-from support.running import Running, eventually, own_cluster, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import Client, LocalError, errors
 from holdfast.client.local.node import LocalNode

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import grpc
 import pytest
-from support.command import CommandResult, Holdfast
-from support.running import Running, eventually
+from support.processes.command import CommandResult, Holdfast
+from support.processes.running import Running, eventually
 
 from holdfast.client import LocalError
 from holdfast.client.cli.app import App

@@ -9,8 +9,8 @@ from pathlib import Path
 import boto3
 import pytest
 from moto.server import ThreadedMotoServer
-from support.command import Holdfast
-from support.running import configured, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import free_ports

@@ -1,9 +1,9 @@
 """A failing destination in `holdfast operator capacity` and in the metrics of a real node."""
 
-from support.command import Holdfast
 from support.faulty_peers import faulty_peer
 from support.integrations import answer_http
-from support.running import configured, eventually, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configured, eventually, running_cluster
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 

@@ -26,7 +26,7 @@ from support.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, P
 from support.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
 from support.integrations import CASES, SELF_CONTAINED, Case, Mount, answer_http, directory
 from support.node.attention import attention_items, attention_paths
-from support.running import Running, configured, eventually, running_cluster
+from support.processes.running import Running, configured, eventually, running_cluster
 from support.servers.freeradius import freeradius
 from support.servers.kdc import kerberos
 from support.servers.mysql import mysql_server

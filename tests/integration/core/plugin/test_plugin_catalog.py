@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 import requests
 from support import plugins
-from support.command import run_cli
 from support.differential.session import Server
-from support.running import configure, eventually, own_cluster
+from support.processes.command import run_cli
+from support.processes.running import configure, eventually, own_cluster
 from support.servers.vault_server import TOKEN, vault_server
 from support.terraform.workspace import Workspace
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support import plugins
-from support.running import configured, eventually, running_cluster
+from support.processes.running import configured, eventually, running_cluster
 
 from holdfast.benchmarks.processes import family
 

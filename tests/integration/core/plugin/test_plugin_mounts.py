@@ -8,7 +8,7 @@ import signal
 
 import pytest
 from support import plugins
-from support.running import configured, eventually, read_files, running_cluster
+from support.processes.running import configured, eventually, read_files, running_cluster
 from support.servers.vault_server import TOKEN, vault_server
 
 POLICY = """

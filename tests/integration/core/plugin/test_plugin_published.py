@@ -5,7 +5,7 @@ import re
 
 import pytest
 from support import plugins
-from support.running import configured, eventually, running_cluster
+from support.processes.running import configured, eventually, running_cluster
 from support.servers.vault_server import TOKEN, vault_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]

@@ -2,7 +2,7 @@
 
 import pytest
 from support import plugins
-from support.running import configure, running_cluster
+from support.processes.running import configure, running_cluster
 
 
 @pytest.mark.requires("root")

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.command import Holdfast
-from support.running import Running, configure, own_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, configure, own_cluster
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

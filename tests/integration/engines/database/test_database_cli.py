@@ -6,8 +6,8 @@ from typing import Any
 
 import hvac
 import pytest
-from support.command import Holdfast
-from support.running import running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import running_cluster
 from support.servers.postgres import postgres
 
 CONFIG = r"""write database/config/postgresql \

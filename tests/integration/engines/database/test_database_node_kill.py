@@ -7,8 +7,8 @@ from signal import SIGCONT, SIGSTOP
 
 import psycopg
 import pytest
-from support.fork_server import extend_election_timeouts
-from support.running import Running, eventually, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, eventually, running_cluster
 from support.servers.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres
 
 from holdfast.client import errors

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.command import Holdfast
 from support.differential import Servers
 from support.differential.session import Server
+from support.processes.command import Holdfast
+from support.processes.running import running_cluster
 from support.rollbacks import SavedCluster, cut_over
-from support.running import running_cluster
 from support.servers.nosql import PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, raft_vault

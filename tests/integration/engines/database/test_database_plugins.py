@@ -8,9 +8,9 @@ from contextlib import closing
 import pytest
 from cryptography import x509
 from support import plugins
-from support.command import Holdfast
 from support.plugins import DATABASE, FileDatabase
-from support.running import configured, eventually, read_files, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import configured, eventually, read_files, running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 from holdfast.engines.database.credentials import public_key

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 from support.database_certificates import Certificates
 from support.node.engines import database_node
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.nosql import ADMIN, PASSWORD, Valkey, valkey_server
 
 from holdfast.engines.database.redis_nodes import Node

@@ -15,7 +15,7 @@ from aws_secretsmanager_caching import SecretCache
 from botocore.exceptions import ClientError
 from support.aws_clients import POLICY, AwsAccount, RotationFunction
 from support.prerequisites import require
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 from holdfast.proto.errors import PermissionDenied
 

@@ -10,8 +10,8 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 from support.administrator import expire_login, log_in
+from support.processes.running import Running, configured, eventually, running_cluster
 from support.runbooks import Terminal, block
-from support.running import Running, configured, eventually, running_cluster
 
 pytestmark = pytest.mark.slow
 

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from botocore.exceptions import BotoCoreError, ClientError
 from support.aws_clients import REGION, AwsAccount
-from support.running import Running, configured, eventually, running_cluster
+from support.processes.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.replication import promote

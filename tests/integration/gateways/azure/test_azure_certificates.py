@@ -27,7 +27,7 @@ from cryptography.hazmat.primitives.serialization import (
     pkcs12,
 )
 from support.azure_clients import AzureClients
-from support.running import Running
+from support.processes.running import Running
 
 POLICY = """
 path "pki/managed/*" { capabilities = ["create", "read", "update", "delete", "list"] }

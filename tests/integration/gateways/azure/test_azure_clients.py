@@ -25,7 +25,7 @@ from azure.keyvault.secrets import SecretClient
 from cryptography.hazmat.primitives.asymmetric import rsa
 from support.azure_clients import AzureClients
 from support.prerequisites import require
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 POLICY = """
 path "secret/*" { capabilities = ["create", "read", "update", "delete", "list"] }

@@ -22,9 +22,9 @@ from azure.keyvault.keys.crypto import CryptographyClient, SignatureAlgorithm
 from azure.keyvault.secrets import SecretClient
 from support import managed_identity
 from support.administrator import administrator
-from support.command import Holdfast
 from support.issuer import issuer
-from support.running import Running, configured, running_cluster
+from support.processes.command import Holdfast
+from support.processes.running import Running, configured, running_cluster
 from support.servers.softhsm import PIN, make_softhsm
 
 pytestmark = pytest.mark.slow

@@ -12,8 +12,8 @@ from azure.keyvault.keys.crypto import CryptographyClient, EncryptionAlgorithm, 
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from support.azure_clients import AzureClients
-from support.fork_server import extend_election_timeouts
-from support.running import Running, running_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import Running, running_cluster
 from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.client.local import LocalCluster

@@ -3,7 +3,7 @@
 import ssl
 
 import pytest
-from support.running import running_cluster
+from support.processes.running import running_cluster
 from support.websocket_client import open_websocket
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 from support.prerequisites import require
-from support.running import Running
+from support.processes.running import Running
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("terraform", "terraform-provider-vault")]
 

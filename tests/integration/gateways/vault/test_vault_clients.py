@@ -11,9 +11,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from support.fork_server import extend_election_timeouts
 from support.prerequisites import require
-from support.running import started_cluster, with_leases
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import started_cluster, with_leases
 
 from holdfast.client.local import LocalCluster
 

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import IO, Any
 
 import pytest
-from support.fork_server import extend_election_timeouts
-from support.running import eventually, started_cluster, with_leases
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import eventually, started_cluster, with_leases
 from support.servers.vault_server import vault_command
 
 from holdfast.client.local import LocalCluster, free_ports

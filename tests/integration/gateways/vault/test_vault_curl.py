@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from support.prerequisites import require
-from support.running import Running
+from support.processes.running import Running
 
 Curl = Callable[..., tuple[int, str]]
 

@@ -7,9 +7,9 @@ import hvac
 import pytest
 import requests
 from hvac import exceptions
-from support.fork_server import extend_election_timeouts
 from support.hvac_clients import Once
-from support.running import eventually, eventually_passes, started_cluster
+from support.processes.fork_server import extend_election_timeouts
+from support.processes.running import eventually, eventually_passes, started_cluster
 
 pytestmark = pytest.mark.filterwarnings("ignore:The raise_on_deleted_version:DeprecationWarning")  # hvac's own patch
 

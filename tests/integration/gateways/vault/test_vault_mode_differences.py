@@ -10,7 +10,7 @@ import pysequoia
 import pytest
 import requests
 from support.modes import SETTING
-from support.running import Running, eventually, own_cluster
+from support.processes.running import Running, eventually, own_cluster
 from support.vault_snapshots import Api
 
 running = own_cluster(1)

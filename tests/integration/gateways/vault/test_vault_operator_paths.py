@@ -3,7 +3,7 @@
 import json
 
 import requests
-from support.running import Running, eventually, own_cluster
+from support.processes.running import Running, eventually, own_cluster
 
 running = own_cluster(1)
 

@@ -12,8 +12,8 @@ from typing import Any
 import pysequoia
 import pytest
 import requests
-from support.command import commands
-from support.running import eventually, started_cluster
+from support.processes.command import commands
+from support.processes.running import eventually, started_cluster
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault
 

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 import requests
-from support.running import Running, configure, eventually, running_cluster
-from support.vault_process import run_vault
+from support.processes.running import Running, configure, eventually, running_cluster
+from support.processes.vault_process import run_vault
 
 from holdfast.client.local import free_ports
 from holdfast.client.sync import Client

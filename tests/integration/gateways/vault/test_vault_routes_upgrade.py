@@ -3,8 +3,8 @@
 from contextlib import closing
 
 import pytest
+from support.processes.running import configure, eventually, running_cluster
 from support.released import install
-from support.running import configure, eventually, running_cluster
 from support.vault_snapshots import Api
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.vault_mode(True)]

@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import Any
 
 import pytest
-from support.running import Running, configured, own_cluster, running_cluster
+from support.processes.running import Running, configured, own_cluster, running_cluster
 from support.vault_snapshots import Api
 
 running = own_cluster(1)

@@ -15,9 +15,9 @@ import pytest
 from cryptography.hazmat.primitives.hashes import SHA1
 from cryptography.hazmat.primitives.twofactor.totp import TOTP
 from msgspec.structs import replace
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import configured, eventually, running_cluster
 from support.rollbacks import SavedCluster, cut_over
-from support.running import configured, eventually, running_cluster
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 

@@ -10,10 +10,10 @@ from unittest import mock
 
 import pytest
 from support import plugins
-from support.command import CommandResult, Holdfast
 from support.node.kv import list_rule
+from support.processes.command import CommandResult, Holdfast
+from support.processes.running import configured, running_cluster
 from support.rollbacks import SavedCluster, cut_over
-from support.running import configured, running_cluster
 from support.servers.postgres import CREATION, postgres
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault

@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import pytest
 from integration.server.rollback.test_rollback_parameters import hide_parameters
 from support import no_clouds, released
+from support.processes.running import running_cluster
 from support.rollbacks import SavedCluster
-from support.running import running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

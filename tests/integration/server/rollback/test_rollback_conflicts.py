@@ -15,9 +15,9 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from integration.cluster.seal.test_root_key_rotation import rotate_root_key
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.rollbacks import InterruptedVault, SavedCluster
-from support.running import eventually, running_cluster
 from support.servers.postgres import CREATION, Postgres, postgres
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault

@@ -6,8 +6,8 @@ from unittest import mock
 
 import pytest
 from cryptography import x509
+from support.processes.running import running_cluster
 from support.rollbacks import SavedCluster, cut_over
-from support.running import running_cluster
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, raft_vault
 

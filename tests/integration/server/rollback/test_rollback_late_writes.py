@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Any
 
 import pytest
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.rollbacks import SavedCluster
-from support.running import eventually, running_cluster
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 

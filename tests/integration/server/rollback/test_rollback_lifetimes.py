@@ -14,9 +14,9 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.rollbacks import SavedCluster
-from support.running import eventually, running_cluster
 from support.vault_snapshots import Api
 from support.vault_versions import ROLLBACK_TARGETS, VersionedVault, vault_of, vault_program
 

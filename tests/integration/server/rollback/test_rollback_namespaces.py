@@ -6,8 +6,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from support.processes.running import running_cluster
 from support.rollbacks import InterruptedVault, SavedCluster
-from support.running import running_cluster
 from support.servers.postgres import postgres
 from support.vault_snapshots import Api, RaftVault, raft_vault
 

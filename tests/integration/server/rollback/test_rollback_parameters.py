@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 import requests
+from support.processes.running import running_cluster
 from support.rollbacks import SavedCluster
-from support.running import running_cluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.local.node import LOOPBACK

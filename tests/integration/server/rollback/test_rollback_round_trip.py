@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 from integration.client.migration.test_cutover import Balancer, run
-from support.command import Holdfast
 from support.prerequisites import require
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.rollback_model import ENGINE_USER, Credential, Model, set_up
 from support.rollbacks import SavedCluster, cut_over
-from support.running import eventually, running_cluster
 from support.servers.postgres import postgres
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import eventually, running_cluster
 from support.rollbacks import SavedCluster
-from support.running import eventually, running_cluster
 from support.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]

@@ -6,9 +6,9 @@ from pathlib import Path
 import psycopg
 import pytest
 from integration.engines.test_ldap_engine import PEOPLE, config, logs_in
-from support.command import Holdfast
+from support.processes.command import Holdfast
+from support.processes.running import running_cluster
 from support.rollbacks import SavedCluster, cut_over
-from support.running import running_cluster
 from support.servers.postgres import Postgres, postgres
 from support.servers.slapd import BASE, Slapd, slapd
 from support.servers.vault_server import vault_command

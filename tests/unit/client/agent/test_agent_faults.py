@@ -14,8 +14,8 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from support.running import eventually
-from support.signals import signal_to_another_thread
+from support.processes.running import eventually
+from support.processes.signals import signal_to_another_thread
 from support.virtual_agent import without_login
 
 from holdfast.client.agent import files, program

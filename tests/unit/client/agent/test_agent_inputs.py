@@ -10,7 +10,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from support.running import eventually
+from support.processes.running import eventually
 from support.virtual_agent import Cluster, lease, passwords, settle
 
 from holdfast.client.agent.schedule import State

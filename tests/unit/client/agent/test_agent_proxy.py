@@ -20,7 +20,7 @@ import pytest
 from cryptography import x509
 from support.client_certificates import Authority
 from support.peers import closed_port
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.client.agent.proxy import disconnects, lease_cache, server
 from holdfast.client.agent.proxy import proxy as proxying

@@ -6,7 +6,7 @@ import stat
 from pathlib import Path
 
 import pytest
-from support.command import run_cli
+from support.processes.command import run_cli
 
 from holdfast.client.agent import files
 from holdfast.client.agent.agent import Agent

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from support.command import run_cli
+from support.processes.command import run_cli
 
 from holdfast import installation
 from holdfast.client.cli.migrate import rehearsal_output

@@ -11,8 +11,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.command import CommandResult, run_cli
 from support.generated_snapshots import open_generated
+from support.processes.command import CommandResult, run_cli
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.benchmarks.vault_snapshot.writer import encode_message, encode_varint, pack_archive

@@ -8,7 +8,7 @@ from pathlib import Path, PureWindowsPath
 from unittest import mock
 
 import pytest
-from support.command import CommandResult, run_cli
+from support.processes.command import CommandResult, run_cli
 
 from holdfast.client.cli import scan as scan_command
 from holdfast.client.scanning import files

@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 
 import pytest
-from support.command import CommandResult, holdfastd
+from support.processes.command import CommandResult, holdfastd
 from support.raft_machine import entries_of, put
 from support.snapshot_files import file_of
 

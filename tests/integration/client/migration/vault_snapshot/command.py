@@ -6,8 +6,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from support.running import read_files
-from support.terminal import run_in_terminal
+from support.processes.running import read_files
+from support.processes.terminal import run_in_terminal
 from support.vault_snapshots import Api, RaftVault
 
 NAME, VALUE = "name-that-must-stay-hidden", "value-that-must-stay-hidden"

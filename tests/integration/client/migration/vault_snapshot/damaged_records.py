@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 import pytest
-from support.running import eventually
+from support.processes.running import eventually
 from support.vault_snapshots import Api, RaftVault
 
 from holdfast.client.migration.snapshot.archive import Archive

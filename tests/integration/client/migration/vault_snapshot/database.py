@@ -7,7 +7,7 @@ from typing import Any
 import psycopg
 import pytest
 from support.imported_engines import create_token, differences, lease_exists, raw_prefix, read_raw, write_raw
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.postgres import CREATION, Postgres, postgres
 from support.vault_snapshots import Api, RaftVault
 

@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import Any
 
 import pytest
-from support.running import eventually
+from support.processes.running import eventually
 from support.vault_snapshots import Api, RaftVault
 
 ODD_DATA = {"price": 3.5, "big": 2**53 - 1, "ä<&>": ["x", None, True], "nested": {"empty": {}}}

@@ -8,7 +8,7 @@ from typing import Any
 import ldap3
 import pytest
 from support.imported_engines import create_token, differences, lease_exists
-from support.running import eventually
+from support.processes.running import eventually
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
 from support.vault_snapshots import Api, RaftVault
 

@@ -12,7 +12,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.running import Running
+from support.processes.running import Running
 
 from holdfast.client import ClientConfig
 from holdfast.client.cli.app import App

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 import yaml
-from support.running import Running, running_cluster
+from support.processes.running import Running, running_cluster
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LOOPBACK, LocalNode

@@ -12,8 +12,8 @@ from typing import Any
 import boto3
 import botocore.config
 import yaml
-from support.command import run_cli
-from support.running import configure, eventually
+from support.processes.command import run_cli
+from support.processes.running import configure, eventually
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import free_ports

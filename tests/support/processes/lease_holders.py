@@ -8,7 +8,7 @@ import time
 from dataclasses import dataclass, field
 from types import TracebackType
 
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 from holdfast.client import Client, errors
 from holdfast.core.leases.expiration_manager import GAP_S, GRACE_S, TICK_S

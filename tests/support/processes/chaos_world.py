@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from support.running import eventually
+from support.processes.running import eventually
 
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.cluster import ChaosCluster

@@ -5,7 +5,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from support.running import Running
+from support.processes.running import Running
 from support.servers.vault_server import vault_command
 
 from holdfast.client.local.node import LocalNode

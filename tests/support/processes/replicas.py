@@ -4,7 +4,7 @@ import hashlib
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.running import Running, eventually
+from support.processes.running import Running, eventually
 
 from holdfast.cluster.raft.state_machine import DATA, StateMachine
 from holdfast.storage.keys import successor
