@@ -12,14 +12,20 @@ from typing import Any
 
 import pytest
 from hypothesis import settings
-from support.cheap_secrets import hash_quickly, keys_made_before
-from support.examples import USUALLY, depend_on_the_test_alone
+from support.pytest_plugins.cheap_secrets import hash_quickly, keys_made_before
+from support.pytest_plugins.examples import USUALLY, depend_on_the_test_alone
 
 from holdfast.client.local import node as local_node
 from holdfast.common.network.resolver import NODE_NAMES, SERVER_NAMES
 from holdfast.core.audit.broker import AuditBroker
 
-pytest_plugins = ["support.prerequisites", "support.no_clouds", "support.isolation", "support.modes", "tiers.durations"]
+pytest_plugins = [
+    "support.pytest_plugins.prerequisites",
+    "support.pytest_plugins.no_clouds",
+    "support.pytest_plugins.isolation",
+    "support.pytest_plugins.modes",
+    "tiers.durations",
+]
 
 # These suites start a contained machine or need large installs, and are collected only when they are named.
 collect_ignore = ["azure_clients", "pods", "programs", "systemd"]

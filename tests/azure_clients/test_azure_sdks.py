@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.azure_applications import FAILOVERS, PROGRAMS, Deployment, check_continuity
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 
 @pytest.fixture

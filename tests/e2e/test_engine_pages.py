@@ -12,8 +12,8 @@ from cryptography import x509
 from support.administrator import administrator
 from support.dns_server import DnsServer
 from support.page_shell import PageShell
-from support.prerequisites import require
 from support.processes.running import Running, running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_command, vault_server
 
 PAGES = Path(__file__).resolve().parents[2] / "docs/secrets-engines"

@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import free_ports
 

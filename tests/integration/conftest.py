@@ -11,11 +11,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support import modes
 from support.differential import Servers, start_servers
 from support.processes.command import Holdfast
 from support.processes.fork_server import ForkServer, extend_election_timeouts
 from support.processes.running import Running, reset_cluster, running_cluster, with_leases
+from support.pytest_plugins import modes
 
 from holdfast.client.local import LocalCluster
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.contained.machine import Machine
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 from pods.kubernetes import MACHINE_VARIABLE, kubernetes
 from pods.release import AGE_SEAL, Release

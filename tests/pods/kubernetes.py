@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from support.contained.machine import Machine, contained_machine
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 NODE_ADDRESS = "10.244.0.1"
 MACHINE_VARIABLE = "HOLDFAST_TEST_MACHINE"

@@ -4,7 +4,7 @@ import re
 from typing import Any
 
 import yaml
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 from pods.release import CHART, Release
 

@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 from support.contained.machine import Machine, contained_machine
-from support.prerequisites import ROOT, require
 from support.processes.running import eventually
+from support.pytest_plugins.prerequisites import ROOT, require
 
 OWNER = """
 from support.contained.machine import contained_machine

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from support.contained.machine import Machine
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 from support.servers.moto_server import ENVIRONMENT, REGION
 
 from holdfast.cluster.seal.shares import payload_of

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.running import eventually, eventually_passes
 from support.programs.workstation import SOURCES, Workstation
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 

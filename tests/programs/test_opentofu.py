@@ -1,8 +1,8 @@
 """OpenTofu encrypts its state with a transit key, and manages resources with the Vault provider."""
 
 import pytest
-from support.prerequisites import require
 from support.programs.workstation import SOURCES, Workstation
+from support.pytest_plugins.prerequisites import require
 
 
 @pytest.mark.both_modes

@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 
 import requests
 from support.managed_identity import Issuer, identity_endpoint
-from support.prerequisites import ROOT, require
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, eventually, running_cluster
+from support.pytest_plugins.prerequisites import ROOT, require
 from support.relay import RecordingRelay
 
 from holdfast.client.local import LocalCluster

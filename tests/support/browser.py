@@ -9,8 +9,8 @@ from typing import Any
 
 import urllib3
 from playwright.sync_api import ConsoleMessage, Page, Request, expect
-from support.prerequisites import require
 from support.processes.running import DEADLINE_S, Running
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import LocalNode
 

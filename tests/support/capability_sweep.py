@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 from support.openapi import CAPTURE, NOT_IN_VAULT, Operation, operations
-from support.prerequisites import require
 from support.processes.http_node import Node
+from support.pytest_plugins.prerequisites import require
 from support.vault_snapshots import Api, raft_vault
 
 CAPABILITIES = ("read", "list", "update", "create", "patch", "delete")

@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from support.prerequisites import ROOT, require
+from support.pytest_plugins.prerequisites import ROOT, require
 
 
 def tracked(*patterns: str) -> list[Path]:

@@ -6,7 +6,7 @@ A parameter is named by its dotted path in the request, in which the segment `0`
 import re
 from typing import Any
 
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 NO_EFFECT = "no effect"
 REJECTED = "rejected"

@@ -8,10 +8,10 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Self
 
-from support import modes
 from support.audit_lines import entry_of
 from support.local_consensus import LocalConsensus
 from support.node.jobs import LeaderJobs
+from support.pytest_plugins import modes
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.userpass import UserpassMethod

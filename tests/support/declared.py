@@ -16,8 +16,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from support.core_node import CoreNode
-from support.examples import examples
 from support.node.kv import SavedSnapshots
+from support.pytest_plugins.examples import examples
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime

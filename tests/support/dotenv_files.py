@@ -12,7 +12,7 @@ from unittest import mock
 
 from dotenv import dotenv_values
 from support import released
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 _PIECES = [*"abnt07 \t\n'\"\\$`#=:~!*?,-%@{}[]()é😀\xa0", "q7", " #", "'\\''", "\\\\", '\\"', "$A", "${A-x}"]
 _REFERENCES = ["${A}", "${A}", "${A}", "${B}", "${A:-x}", "${C:-x y}", "${C:-}", "${C:-"]

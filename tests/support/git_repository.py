@@ -4,7 +4,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 
 def commit_all(root: Path) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import requests
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 SECRETS, AUTH, DATABASE = "test-secrets", "test-auth", "test-database"
 

@@ -15,8 +15,8 @@ from authlib.oidc.core import CodeIDToken
 from joserfc import jwt
 from joserfc.jwk import KeySet
 from support.browser import Ui
-from support.prerequisites import require
 from support.processes.running import DEADLINE_S, Running
+from support.pytest_plugins.prerequisites import require
 
 _HAPROXY = """
 global

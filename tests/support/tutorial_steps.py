@@ -3,7 +3,7 @@
 import re
 from collections.abc import Mapping
 
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 STEP = re.compile(r"(?:<!-- try: ([\w-]+) -->\n)?```sh\n(.*?)```\n(?:```text\n(.*?)```)?", re.DOTALL)
 

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.running import eventually
+from support.pytest_plugins.prerequisites import require
 from support.servers.consul_server import TOKEN, Consul, consul_server
 from support.vault_snapshots import Api, RaftVault
 

@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 
 from support.contained.machine import Machine
-from support.prerequisites import ROOT
 from support.processes.running import eventually, eventually_passes
+from support.pytest_plugins.prerequisites import ROOT
 from support.servers.moto_server import ENVIRONMENT
 from support.tutorial_steps import check_output, steps
 

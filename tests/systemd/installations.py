@@ -6,7 +6,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from support.prerequisites import ROOT, require
+from support.pytest_plugins.prerequisites import ROOT, require
 from support.released import LAST_RELEASE, source_path
 
 from holdfast import __version__

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from support.contained.machine import CommandError, contained_machine
-from support.prerequisites import require
 from support.processes.running import eventually_passes
+from support.pytest_plugins.prerequisites import require
 from support.released import LAST_RELEASE
 
 from holdfast import __version__

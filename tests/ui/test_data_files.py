@@ -14,7 +14,7 @@ import pytest
 import yaml
 from dotenv import dotenv_values
 from support.dotenv_files import random_file
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.cli.data_files import FORMATS, format_file, format_of, parse_file
 from holdfast.client.cli.data_files.dotenv import shell_only_keys

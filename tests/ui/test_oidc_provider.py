@@ -17,8 +17,8 @@ import yaml
 from playwright.sync_api import Route, expect
 from support.browser import CHROMIUM_FLAGS, Api, Ui
 from support.issuer import issuer
-from support.prerequisites import require
 from support.processes.running import DEADLINE_S, Running, eventually, running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.relying_party import RelyingParty, load_balancer
 from support.servers import freeradius, kdc, slapd
 from support.stub_http_server import stub_http_server

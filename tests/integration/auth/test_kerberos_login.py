@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import Running
+from support.pytest_plugins.prerequisites import require
 from support.servers.kdc import PASSWORD, SERVICE, Kerberos, kerberos
 from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
 from support.servers.vault_server import vault_command

@@ -14,8 +14,8 @@ from urllib.parse import parse_qs, urljoin, urlsplit
 import pytest
 import requests
 from support.core_node import CoreNode
-from support.prerequisites import require
 from support.processes.running import Running
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI, VALID_S

@@ -8,8 +8,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.running import started_cluster
+from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_command
 
 from holdfast.benchmarks import sample_secrets

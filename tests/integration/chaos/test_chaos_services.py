@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.chaos_world import loopback_world
 from support.processes.running import eventually, eventually_passes
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.chaos.nemesis.certificates import certificate_file, expiring_certificate
 from holdfast.chaos.nemesis.contract import Injection

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.command import run_cli
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configured, eventually, running_cluster
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client import AsyncClient, Client, ClientConfig
 from holdfast.client.local import LocalCluster

@@ -14,9 +14,9 @@ from support.histories.judge import Diverged, Judge
 from support.histories.products import Pair, Products, connect_products, start_products, succeeded
 from support.histories.provider import Provider, start_provider
 from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.vault_snapshots import raft_vault
 
 pytestmark = pytest.mark.slow

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from support.checkout import ROOT
 from support.differential import Servers
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 

@@ -12,9 +12,9 @@ import pytest
 from cryptography import x509
 from support.dns_server import DnsServer
 from support.hvac_clients import hvac_client
-from support.prerequisites import require
 from support.processes.http_node import Node
 from support.processes.running import Running, eventually
+from support.pytest_plugins.prerequisites import require
 
 
 @dataclass

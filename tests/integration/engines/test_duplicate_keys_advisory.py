@@ -10,9 +10,9 @@ import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
 from support.page_shell import PageShell
-from support.prerequisites import ROOT
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
+from support.pytest_plugins.prerequisites import ROOT
 from support.released import install
 
 pytestmark = pytest.mark.slow

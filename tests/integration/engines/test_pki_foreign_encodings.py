@@ -9,7 +9,7 @@ import pytest
 from cryptography import x509
 from support.foreign_x509 import HOST, KEY_PEM, Encoder
 from support.node.pki import WEB, parsed, pki
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_server
 
 from holdfast.core.plugin.helpers.crypto.x509_reader import names_of

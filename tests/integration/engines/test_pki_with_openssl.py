@@ -10,8 +10,8 @@ from pathlib import Path
 import hvac
 import pytest
 from support.hvac_clients import hvac_client
-from support.prerequisites import require
 from support.processes.running import Running, eventually
+from support.pytest_plugins.prerequisites import require
 
 
 @pytest.fixture

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from support.core_node import CoreNode
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import free_ports
 from holdfast.engines.ssh import SshEngine

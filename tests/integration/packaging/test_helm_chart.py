@@ -18,10 +18,10 @@ from typing import Any
 import pyrage
 import pytest
 from cryptography import x509
-from support.prerequisites import require
 from support.processes.helm import CHART, EVERY_OPTION, NAME, NAMESPACE, HelmError, find, helm, render, run_helm
 from support.processes.pods import Pod, StatefulSet, private_network, selects
 from support.processes.running import eventually
+from support.pytest_plugins.prerequisites import require
 from support.servers.kube_server import KubeServer, kube_server
 
 RELEASED_CHART = Path(__file__).with_name("holdfast-0.1.0.tgz")

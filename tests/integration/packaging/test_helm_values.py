@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 import yaml
-from support.prerequisites import ROOT
 from support.processes.helm import CHART, EVERY_OPTION, HelmError, find, helm, render
 from support.processes.pods import expand_environment
+from support.pytest_plugins.prerequisites import ROOT
 
 import holdfast
 from holdfast.server.config_file import parse

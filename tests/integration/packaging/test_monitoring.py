@@ -16,8 +16,8 @@ import yaml
 from prometheus_client.parser import text_string_to_metric_families
 from reference.metrics import pages
 from support.checkout import ROOT
-from support.prerequisites import require
 from support.processes.running import Running, configured, eventually, running_cluster
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import Overloaded

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 pytestmark = pytest.mark.exhaustive
 

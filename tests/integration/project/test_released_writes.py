@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import requests
-from support.modes import SETTING
+from support.pytest_plugins.modes import SETTING
 from support.released import LAST_RELEASE
 from support.released.writes import NodePair, Parameter, Write, node_pair
 

@@ -4,7 +4,6 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import (
     DEADLINE_S,
@@ -14,6 +13,7 @@ from support.processes.running import (
     running_cluster,
     write_probe_secret,
 )
+from support.pytest_plugins.prerequisites import require
 from support.released import install
 
 from holdfast.chaos.nemesis.clocks import SOURCE, WallClock

@@ -3,9 +3,9 @@
 import os
 
 import pytest
-from support.prerequisites import ROOT
 from support.processes.command import Holdfast
 from support.processes.running import configure, eventually, running_cluster
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.client import errors
 

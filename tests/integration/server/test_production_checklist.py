@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 from pyrage import x25519
-from support.prerequisites import ROOT
 from support.processes.command import Holdfast
 from support.processes.running import Running, configure, configured, eventually_passes, running_cluster
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.client.cli.operator.production import CHECKS, Cluster, check_production, judge_unseal_keys
 from holdfast.client.local import LocalCluster

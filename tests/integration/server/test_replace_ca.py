@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import yaml
 from support.administrator import log_in
-from support.prerequisites import ROOT
 from support.processes.running import Running, assert_nothing_lost, configure, eventually, running_cluster
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

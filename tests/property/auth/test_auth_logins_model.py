@@ -6,7 +6,7 @@ from typing import Any
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from support.core_node import CoreNode
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.auth.common import passwords
 from holdfast.core.logins.lockout import LOCKED_S, THRESHOLD

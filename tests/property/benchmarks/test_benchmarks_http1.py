@@ -5,7 +5,7 @@ from threading import Thread
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.benchmarks.wire.contract import Call, WireResponse
 from holdfast.benchmarks.wire.http1 import Http1Connection

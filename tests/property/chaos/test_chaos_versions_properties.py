@@ -5,8 +5,8 @@ from collections.abc import Sequence
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
 from support.linearizability import Kind, Operation, linearizable
+from support.pytest_plugins.examples import examples
 
 from holdfast.chaos.checkers.versioned_register import OperationKind, OperationOutcome, Step, refute
 

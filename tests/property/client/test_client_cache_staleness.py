@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.client.cache.entries import Entries, Key
 from holdfast.client.cache.watch_plan import Coverage, Lane

@@ -8,7 +8,7 @@ from xml.sax.saxutils import escape, quoteattr
 import yaml
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.client.scanning.names import can_be_secret
 from holdfast.client.scanning.scanner import by_name, findings

@@ -7,7 +7,7 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import example, given, settings
 from support.core_node import CoreNode
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.core_node import CoreNode
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.core.plugin import Operation, PathSpec
 from holdfast.core.plugin.effects import Check, Effect, Via, with_effects

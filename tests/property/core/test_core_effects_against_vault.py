@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import pytest
 import requests
 from support.core_node import CoreNode
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 from support.servers.vault_server import TOKEN, VaultServer, vault_server
 
 from holdfast.core.mounts.paths import Pattern

@@ -12,8 +12,8 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.core_node import CoreNode
-from support.examples import examples
 from support.naive_identity import Group, NaiveIdentity, Refused, Somebody
+from support.pytest_plugins.examples import examples
 
 from holdfast.core import tokens
 from holdfast.core.identity import entity_of_login, identity_prefix

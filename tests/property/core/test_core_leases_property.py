@@ -10,9 +10,9 @@ from typing import Any
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from support.examples import examples
 from support.node.engines import engine_node
 from support.node.leases import issue_lease, live_credentials, mount_lease_engine
+from support.pytest_plugins.examples import examples
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.leases.times import SLOT_S

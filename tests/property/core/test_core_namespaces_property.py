@@ -11,7 +11,7 @@ import hypothesis.strategies as st
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from support.core_node import CoreNode, run_due_work
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.core.namespaces.table import stored_namespaces
 from holdfast.proto.errors import (

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 import pytest
 from support import declared
 from support.core_node import CoreNode
-from support.modes import SETTING
+from support.pytest_plugins.modes import SETTING
 
 from holdfast.core.pipeline.admission import Admission
 from holdfast.core.plugin import Operation

@@ -21,10 +21,10 @@ from hypothesis import HealthCheck, Phase, event, note, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 from structlog.testing import capture_logs
 from support.core_node import CoreNode
-from support.examples import examples
 from support.naive_permissions import Rules, Token
 from support.naive_system import ANY, Model
 from support.other_engines import DoorMethod, NotesEngine
+from support.pytest_plugins.examples import examples
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable

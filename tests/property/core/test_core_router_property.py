@@ -6,7 +6,7 @@ from typing import Any
 
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.core.mounts.router import Router, SystemMount
 from holdfast.core.mounts.scope import ROOT, Scope

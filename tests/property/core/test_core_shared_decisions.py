@@ -11,8 +11,8 @@ import hypothesis.strategies as st
 import pytest
 from hypothesis import Phase, given, note, settings
 from support.core_node import CoreNode
-from support.examples import examples
 from support.other_engines import DoorMethod
+from support.pytest_plugins.examples import examples
 from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker

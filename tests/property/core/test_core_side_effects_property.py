@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from support.accounts import AccountsEngine, Outside
 from support.core_node import CoreNode
 from support.crashing_consensus import Crash, CrashingConsensus
-from support.examples import examples
 from support.node.engines import restart_node
 from support.node.leases import issue_lease, lease_node
+from support.pytest_plugins.examples import examples
 
 from holdfast.common import json_codec
 from holdfast.core.leases import store

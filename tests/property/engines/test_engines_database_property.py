@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from support.crashing_consensus import Crash, CrashingConsensus
-from support.examples import examples
 from support.node.engines import database_node, restart_node
+from support.pytest_plugins.examples import examples
 from support.samples.database import FakeDriver
 
 from holdfast.core.plugin.side_effects import LATE_S, Deadline, NothingDone

@@ -7,9 +7,9 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.core_node import CoreNode, request_id
-from support.examples import examples
 from support.local_consensus import Fault
-from support.modes import is_vault_mode
+from support.pytest_plugins.examples import examples
+from support.pytest_plugins.modes import is_vault_mode
 
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, OutcomeUnknown
 

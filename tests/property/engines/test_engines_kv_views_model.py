@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.core_node import CoreNode
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.gateways.aws import secrets as aws_secrets
 from holdfast.gateways.aws.account import Account

@@ -6,8 +6,8 @@ from typing import Any
 from cryptography import x509
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.examples import examples
 from support.node.pki import WEB, crl, issued, pki, work
+from support.pytest_plugins.examples import examples
 
 HOUR = 3600
 KINDS: dict[str, dict[str, Any]] = {

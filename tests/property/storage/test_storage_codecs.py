@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from cryptography.hazmat.primitives.cmac import CMAC
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.storage import keys
 from holdfast.storage.barrier import Barrier

@@ -5,8 +5,8 @@ import os
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
 from support.memory_store import MemoryStore
+from support.pytest_plugins.examples import examples
 from support.storage_reader import StoreReader
 
 from holdfast.storage.barrier import Barrier

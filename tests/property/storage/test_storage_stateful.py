@@ -8,8 +8,8 @@ from pathlib import Path
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
-from support.examples import examples
 from support.memory_store import MemoryStore
+from support.pytest_plugins.examples import examples
 
 from holdfast.storage.rocksdb import RocksStore
 from holdfast.storage.store import Store

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 _JOIN_CGROUPS = 'for cgroup in $0; do echo $$ > "$cgroup/cgroup.procs"; done; exec "$@"'
 

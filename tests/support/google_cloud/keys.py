@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 @functools.cache
 def signing_key(_name: str) -> rsa.RSAPrivateKey:
-    """Return a key that Google manages. `support.cheap_secrets` does not replace this generator."""
+    """Return a key that Google manages. `support.pytest_plugins.cheap_secrets` does not replace this generator."""
     return generate_private_key(65537, 2048)
 
 

@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit
 
 import requests
 from support.checkout import ROOT
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import free_ports
 

@@ -19,7 +19,7 @@ import dns.message
 import dns.rcode
 import dns.rdatatype
 import dns.rrset
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 LOOPBACK = "127.0.0.1"
 DEAD = "10.9.0.1"

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from support.network_matrix.network import DIRECT, LOOPBACK, PROXY_PORT, Network
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.common import http
 from holdfast.common.tls import client_context

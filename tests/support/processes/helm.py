@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from support.prerequisites import ROOT, require
+from support.pytest_plugins.prerequisites import ROOT, require
 
 CHART = ROOT / "packaging/helm/holdfast"
 NAMESPACE = "secrets"

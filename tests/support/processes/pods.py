@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from support.prerequisites import ROOT, require
+from support.pytest_plugins.prerequisites import ROOT, require
 from support.servers.kube_server import KubeServer
 
 _CLONE_NEWNET = 0x40000000

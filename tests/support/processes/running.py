@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import yaml
-from support import modes
+from support.pytest_plugins import modes
 
 from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local import LocalCluster

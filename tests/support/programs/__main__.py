@@ -18,7 +18,9 @@ class Recorder:
         self._passed: set[str] = set()
 
     def pytest_itemcollected(self, item: pytest.Item) -> None:
-        self._vault_modes[item.nodeid] = item.config.pluginmanager.get_plugin("support.modes").mode_of(item)
+        self._vault_modes[item.nodeid] = item.config.pluginmanager.get_plugin("support.pytest_plugins.modes").mode_of(
+            item
+        )
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         """Restore each file's order, because its last test may seal the cluster that they share."""
@@ -52,7 +54,9 @@ def main(names: list[str]) -> int:
         sys.exit("no program has such a name: see tests/programs/catalog.yaml")
     tests = dict.fromkeys(str(TESTS / test) for program in selected for test in program.tests)
     recorder = Recorder()
-    imported_plugin = "-Wignore::pytest.PytestAssertRewriteWarning"  # support.prerequisites is already loaded
+    imported_plugin = (
+        "-Wignore::pytest.PytestAssertRewriteWarning"  # support.pytest_plugins.prerequisites is already loaded
+    )
     status = pytest.main(["-q", "--no-skips", "--tb=short", imported_plugin, *tests], plugins=[recorder])
     if status in (pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED):
         results = load_results() | {program.name: recorder.result_of(program) for program in selected}

@@ -6,8 +6,8 @@ from pathlib import Path
 
 from support.checkout import ROOT
 from support.page_shell import PageShell
-from support.prerequisites import require
 from support.processes.running import Running
+from support.pytest_plugins.prerequisites import require
 from support.vault_snapshots import Api
 
 SOURCES = ROOT / "tests/clients/programs"

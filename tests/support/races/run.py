@@ -12,7 +12,7 @@ from functools import partial
 from typing import Never
 from unittest import mock
 
-from support import cheap_secrets
+from support.pytest_plugins import cheap_secrets
 from support.races.plugin_areas import PLUGIN_AREAS
 from support.races.race import Race, Subject, run_alone
 from support.races.script import Recording, record

@@ -13,8 +13,8 @@ from typing import Any
 
 from support.histories.dice import ADDRESSES
 from support.openapi import Json
-from support.prerequisites import ROOT, require
 from support.processes.running import eventually
+from support.pytest_plugins.prerequisites import ROOT, require
 from support.released import source_path
 
 from holdfast.client.local import LocalCluster

@@ -13,7 +13,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from support.histories.dice import ADDRESSES
 from support.histories.observer import SECRETS
-from support.modes import SETTING
+from support.pytest_plugins.modes import SETTING
 from support.races.plugin_areas import _CLIENT
 from support.races.steps import Step, read, write
 from support.release_comparison.fields import flatten

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from support.differential import read_back
 from support.histories.dice import Dice
-from support.modes import SETTING
+from support.pytest_plugins.modes import SETTING
 from support.races.plugin_areas import PLUGIN_AREAS
 from support.races.steps import Area, Step, write
 from support.races.system_areas import SYSTEM_AREAS

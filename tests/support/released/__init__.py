@@ -8,7 +8,7 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-from support import no_clouds
+from support.pytest_plugins import no_clouds
 
 from holdfast.client.local.node import LocalNode, daemon_command
 

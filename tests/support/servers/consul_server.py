@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.prerequisites import require
 from support.processes.running import eventually
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 

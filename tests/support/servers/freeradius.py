@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import free_ports
 

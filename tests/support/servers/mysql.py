@@ -14,7 +14,7 @@ from typing import Any, Literal
 
 import pymysql
 from support.database_certificates import Certificates
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import free_ports
 

@@ -13,8 +13,8 @@ from typing import Any
 import pymongo
 import redis
 from support.database_certificates import Certificates
-from support.prerequisites import require
 from support.processes.running import eventually
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import free_ports
 

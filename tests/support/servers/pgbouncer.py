@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 from support.servers.postgres import ADMIN, PASSWORD, Postgres
 
 from holdfast.client.local import free_ports

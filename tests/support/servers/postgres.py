@@ -14,7 +14,7 @@ from pathlib import Path
 
 import psycopg
 from support.database_certificates import Certificates
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.benchmarks.processes import family
 from holdfast.client.local import free_ports

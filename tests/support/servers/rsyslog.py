@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import free_ports
 

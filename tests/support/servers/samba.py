@@ -32,7 +32,7 @@ class Samba:
 @contextmanager
 def samba(folder: Path) -> Iterator[Samba]:
     """Provision a domain, which takes about ten seconds, and serve it until the block ends."""
-    from support.prerequisites import require
+    from support.pytest_plugins.prerequisites import require
     from support.servers.slapd import self_signed
 
     require("root")

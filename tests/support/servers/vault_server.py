@@ -14,7 +14,7 @@ from pathlib import Path
 
 import hvac
 import requests
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 

@@ -13,7 +13,7 @@ import tempfile
 from fnmatch import fnmatchcase
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 from support.terraform.cases import BATCHES, Table, generate_cases
 from support.terraform.comparison import compare
 from support.terraform.workspace import Workspace

@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 from support.aws_clients import POLICY, REGION, AwsAccount
-from support.prerequisites import ROOT, require
 from support.processes.running import configured, running_cluster
+from support.pytest_plugins.prerequisites import ROOT, require
 from support.terraform.__main__ import isolate
 
 KEY_POLICY = 'path "transit/*" { capabilities = ["update"] }'

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 import yaml
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 BATCHES = ("required", "all", "other", "separate")
 """The cases with only the required attributes, with all, with alternatives, and those that would disturb the others."""

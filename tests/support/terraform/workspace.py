@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 ERROR = "error"
 Outcome = dict[str, dict[str, str]]

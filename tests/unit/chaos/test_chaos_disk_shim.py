@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.examples import examples
-from support.prerequisites import require
+from support.pytest_plugins.examples import examples
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim
 from holdfast.chaos.nemesis.preload import compile_shim, preload

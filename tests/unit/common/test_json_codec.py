@@ -8,7 +8,7 @@ import threading
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.common import json_codec, json_worker
 from holdfast.common.json_codec import DATA_BYTES_MAX, dumps, encode, loads, parse_object

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 from tiers.durations import Duration, order_files, read_durations
 
 BUSY_CHILDREN = """

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
 from support.linearizability import Kind, Operation, linearizable
+from support.pytest_plugins.examples import examples
 
 
 def write(called_s: float, returned_s: float, stored: object) -> Operation:

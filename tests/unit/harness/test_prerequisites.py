@@ -6,11 +6,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 TESTS = """
 import pytest
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 def test_present():
     assert require("sh").endswith("/sh")
@@ -29,7 +29,7 @@ def test_marked():
 def test_the_summary_says_how_many_tests_were_skipped_and_why(tmp_path: Path, flags: list[str], code: int) -> None:
     (tmp_path / "test_sample.py").write_text(TESTS)
     environment = {**os.environ, "PYTHONPATH": str(ROOT / "tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "support.prerequisites", *flags]
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "support.pytest_plugins.prerequisites", *flags]
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=120)
     assert done.returncode == code, done.stdout + done.stderr
     for expected in ("skipped tests: 2", "2  needs no-such-program", "make system-deps", "1 passed, 2 skipped"):

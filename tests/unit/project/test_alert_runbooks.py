@@ -3,7 +3,7 @@
 import re
 
 import yaml
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 
 def test_runbook_of_a_down_node_leads_to_the_cause_and_the_repair() -> None:

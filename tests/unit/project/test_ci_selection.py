@@ -9,7 +9,7 @@ import pytest
 import yaml
 from mutants.catalogue import MUTANTS
 from support.checkout import tracked
-from support.prerequisites import ROOT, require
+from support.pytest_plugins.prerequisites import ROOT, require
 
 FEATURES = yaml.safe_load((ROOT / "tests/tiers/features.yaml").read_text())
 FEATURE_TESTS = {f"tests/{test}" for group in FEATURES.values() for test in group.values()}

@@ -6,7 +6,7 @@ import pytest
 from support.integrations import SELF_CONTAINED
 from support.network_matrix.nodes import HOLDFAST, VAULT
 from support.network_matrix.run import ROWS, Condition, is_acceptable
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.audit_devices.common.destinations import UNRESTRICTED
 from holdfast.cluster.peer.tls import Kind

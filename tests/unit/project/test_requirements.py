@@ -5,7 +5,7 @@ import tomllib
 
 import pytest
 from packaging.requirements import Requirement
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 PROJECTS = ("pyproject.toml", "packaging/client/pyproject.toml")
 

@@ -5,7 +5,7 @@ import re
 import pytest
 from psycopg import pq
 from reference import upgrade_notes
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 from support.released import LAST_RELEASE, RELEASES, SUPPORTED_LEVELS
 
 from holdfast import __version__

@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from support.examples import examples
 from support.front_end import Switchboard
+from support.pytest_plugins.examples import examples
 
 from holdfast.core.pipeline import response_codec
 from holdfast.core.request import Consistency, Operation, RawBody, Request, RequestId, Response

@@ -5,7 +5,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 LOWERED = """
 import resource

@@ -14,7 +14,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.client_certificates import Authority
 from support.core_node import CoreNode
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 from support.races.plugin_areas import PLUGIN_AREAS
 
 from holdfast.cluster.seal.providers.credentials import Credentials

@@ -11,9 +11,9 @@ from typing import Any
 import hvac
 import pytest
 import requests
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually
+from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_command
 
 from holdfast.client.local import free_ports

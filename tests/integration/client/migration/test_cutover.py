@@ -14,9 +14,9 @@ from typing import Any
 
 import hvac
 import pytest
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.servers.postgres import CREATION, Postgres, postgres
 from support.vault_snapshots import Api, RaftVault, raft_vault
 

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import configured, running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.rollbacks import SavedCluster
 from support.servers.consul_server import TOKEN, Consul, consul_server
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server

@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.command import Holdfast, run_cli
 from support.processes.running import Running, eventually, running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.servers.vault_server import TOKEN, vault_command, vault_server
 from support.vault_snapshots import Api, RaftVault, raft_vault

@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.running import Running, await_serving, configure, eventually, running_cluster, write_probe_secret
+from support.pytest_plugins.prerequisites import require
 from support.released import install
 
 from holdfast.chaos.nemesis.disk_shim import SOURCE, DiskShim

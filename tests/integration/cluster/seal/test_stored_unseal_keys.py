@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.cluster.seal.recipients import Recipients
 from holdfast.proto.errors import InvalidArgument

@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import structlog
 from support import plugins
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.core.binary.host import catalog, connection, process
 from holdfast.core.binary.host import plugin_host as host

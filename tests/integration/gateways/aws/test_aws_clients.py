@@ -14,8 +14,8 @@ import pytest
 from aws_secretsmanager_caching import SecretCache
 from botocore.exceptions import ClientError
 from support.aws_clients import POLICY, AwsAccount, RotationFunction
-from support.prerequisites import require
 from support.processes.running import Running, eventually
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.proto.errors import PermissionDenied
 

@@ -24,8 +24,8 @@ from azure.keyvault.keys.crypto import (
 from azure.keyvault.secrets import SecretClient
 from cryptography.hazmat.primitives.asymmetric import rsa
 from support.azure_clients import AzureClients
-from support.prerequisites import require
 from support.processes.running import Running, eventually
+from support.pytest_plugins.prerequisites import require
 
 POLICY = """
 path "secret/*" { capabilities = ["create", "read", "update", "delete", "list"] }

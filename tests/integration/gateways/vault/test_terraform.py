@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from support.prerequisites import require
 from support.processes.running import Running
+from support.pytest_plugins.prerequisites import require
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("terraform", "terraform-provider-vault")]
 

@@ -5,7 +5,7 @@ import subprocess
 import sys
 
 import pytest
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 from support.terraform.cases import BATCHES
 
 pytestmark = [

@@ -11,9 +11,9 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-from support.prerequisites import require
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import started_cluster, with_leases
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import LocalCluster
 

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.prerequisites import require
 from support.processes.running import Running
+from support.pytest_plugins.prerequisites import require
 
 Curl = Callable[..., tuple[int, str]]
 

@@ -9,8 +9,8 @@ from typing import Any
 import pysequoia
 import pytest
 import requests
-from support.modes import SETTING
 from support.processes.running import Running, eventually, own_cluster
+from support.pytest_plugins.modes import SETTING
 from support.vault_snapshots import Api
 
 running = own_cluster(1)

@@ -11,8 +11,9 @@ from types import SimpleNamespace
 
 import pytest
 from integration.server.rollback.test_rollback_parameters import hide_parameters
-from support import no_clouds, released
+from support import released
 from support.processes.running import running_cluster
+from support.pytest_plugins import no_clouds
 from support.rollbacks import SavedCluster
 from support.vault_snapshots import Api, RaftVault, raft_vault
 

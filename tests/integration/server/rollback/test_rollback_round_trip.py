@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 from integration.client.migration.test_cutover import Balancer, run
-from support.prerequisites import require
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
+from support.pytest_plugins.prerequisites import require
 from support.rollback_model import ENGINE_USER, Credential, Model, set_up
 from support.rollbacks import SavedCluster, cut_over
 from support.servers.postgres import postgres

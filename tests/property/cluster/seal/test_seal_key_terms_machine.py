@@ -9,8 +9,8 @@ from hypothesis import event, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 from support.crashing_consensus import Crash, CrashingConsensus
-from support.examples import examples
 from support.local_consensus import Fault
+from support.pytest_plugins.examples import examples
 from support.seal_managers import initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted

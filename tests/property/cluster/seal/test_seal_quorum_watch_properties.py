@@ -2,7 +2,7 @@
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.cluster.seal.quorum_guard import QuorumWatch, WatchResult
 

@@ -10,7 +10,7 @@ from hypothesis import event, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from support.crashing_consensus import Crash, CrashingConsensus
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 from support.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.runtime import Runtime

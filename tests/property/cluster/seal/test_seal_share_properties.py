@@ -5,7 +5,7 @@ import string
 import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
-from support.examples import examples
+from support.pytest_plugins.examples import examples
 
 from holdfast.cluster.seal.shares import Share, decode
 from holdfast.proto.errors import ShareRejected

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 from support.checkout import ROOT
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.migration.replay import decisions, lines, pairs
 from holdfast.client.migration.replay.changes import Changes, Subject

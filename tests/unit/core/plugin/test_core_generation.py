@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.core.plugin import Operation, OperationSpec, PathSpec, Response
 

@@ -11,7 +11,7 @@ from support.feature_levels import set_level
 from support.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.attention import attention_paths, edit_mount
 from support.node.pki import parsed, pki, work
-from support.prerequisites import require
+from support.pytest_plugins.prerequisites import require
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.core.plugin.helpers.crypto import private_keys

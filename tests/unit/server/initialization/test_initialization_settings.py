@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 import yaml
-from support.prerequisites import ROOT
+from support.pytest_plugins.prerequisites import ROOT
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.proto.unseal_keys import RECORD_KEY

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.prerequisites import is_available, require
+from support.pytest_plugins.prerequisites import is_available, require
 
 _MARKER = "loopback_only"
 

@@ -20,7 +20,7 @@ import pytest
 VARIABLE = "HOLDFAST_TEST_VAULT_MODE"
 SETTING = "sys/config/vault-mode"
 
-_DIRECTORIES = [path for name in ("engines", "auth") for path in Path(__file__).parents[1].glob(f"*/{name}")]
+_DIRECTORIES = [path for name in ("engines", "auth") for path in Path(__file__).parents[2].glob(f"*/{name}")]
 
 _is_vault_mode = False
 

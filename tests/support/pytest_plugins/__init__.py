@@ -1,0 +1,1 @@
+"""What applies to every test: the plugins and settings that `tests/conftest.py` loads."""
