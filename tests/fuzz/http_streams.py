@@ -5,8 +5,8 @@ from __future__ import annotations
 from random import Random
 
 import hpack
-from support import http_wire as rig
-from support.http_wire import Frame
+from support.node import http_wire as rig
+from support.node.http_wire import Frame
 
 _METHODS = (b"GET", b"POST", b"PUT", b"LIST", b"HEAD", b"get")
 _TARGETS = (b"/", b"/v1/a", b"/a%2Fb?c=d&e", b"//a/../b", b"/a?", b"/a#b", b"*")

@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 
 from fuzz.fuzzer import Shape, Target
 from structlog.testing import capture_logs
-from support import http_wire
+from support.node import http_wire
 
 from holdfast.auth.aws import signed_message
 from holdfast.client.agent.templates import parse_template

@@ -20,7 +20,7 @@ import h11
 import hpack
 import pytest
 from fuzz.http_streams import generate_http1, generate_http2, split
-from support import http_wire
+from support.node import http_wire
 
 from holdfast.gateways.asgi import Receive, Scope, Send
 

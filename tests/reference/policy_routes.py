@@ -4,7 +4,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
-from support import declared
+from support.node import declared
 
 from holdfast.core.mounts.undeclared_parameters import Endpoint
 from holdfast.core.plugin import Operation, PathSpec

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.raft_machine import put
 from support.raft_world import World
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import structlog
-from support.memory_home import MemoryCopy, MemoryReception
+from support.node.memory_home import MemoryCopy, MemoryReception
 from support.raft_simulation import run_seed
 from support.sim import runs as sim_runs
 from support.sim.checks import PACE

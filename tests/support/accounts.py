@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import msgspec
-from support.crashing_consensus import Crash
+from support.node.crashing_consensus import Crash
 
 from holdfast.core.plugin import HandlerContext, Response, SideEffect, StorageView
 from holdfast.core.plugin.conformance.leasing import LeaseEngine

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from jwt.algorithms import ECAlgorithm
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.request import RawBody
 from holdfast.engines.pki import keys

@@ -3,8 +3,8 @@
 import json
 from typing import Any
 
-from support.core_node import CoreNode
-from support.gateway import Meter
+from support.node.core_node import CoreNode
+from support.node.gateway import Meter
 
 from holdfast.core.request import Request, Response
 from holdfast.engines.pki.engine import PkiEngine

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import boto3
 from botocore.awsrequest import AWSPreparedRequest, AWSResponse
 from botocore.config import Config
-from support.core_node import CoreNode
-from support.gateway import Meter
+from support.node.core_node import CoreNode
+from support.node.gateway import Meter
 
 from holdfast.gateways.aws.gateway import AwsGateway
 from holdfast.gateways.aws.names import AwsConfig

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.self_initializing import Nodes, avoid_slow_work
+from support.node.self_initializing import Nodes, avoid_slow_work
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Conflict, Unavailable

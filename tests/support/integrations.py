@@ -15,7 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.samples.gcp import credentials
 from support.servers import freeradius, kdc, slapd
 from support.stub_http_server import ReceivedRequest

@@ -4,7 +4,7 @@ import itertools
 from typing import Any
 
 import hvac
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.servers.vault_server import VaultServer
 
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 
 from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.admission import admit

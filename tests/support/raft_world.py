@@ -13,8 +13,8 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.raft_machine import member, members
 from support.sim.bounds import Bounds
 from support.sim.checks import Checks, Violation, WatchedJournal, WatchedMachine

@@ -15,8 +15,8 @@ from unittest import mock
 
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
-from support.core_node import CoreNode
 from support.folder_engine import FolderEngine
+from support.node.core_node import CoreNode
 from support.node.kv import SavedSnapshots
 from support.virtual_time import run_in_virtual_time
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.core.policy.acl import Acl
 from holdfast.proto.errors import Corruption

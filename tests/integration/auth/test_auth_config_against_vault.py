@@ -7,7 +7,7 @@ from typing import Any
 import hvac
 import pytest
 from support.client_certificates import Authority
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 from support.servers.vault_server import vault_server
 

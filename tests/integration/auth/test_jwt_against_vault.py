@@ -9,9 +9,9 @@ from urllib.parse import parse_qs, urlsplit
 import hvac
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
 from support.issuer import Issuer, issuer
 from support.login_pair import LoginPair
+from support.node.core_node import CoreNode
 from support.servers.vault_server import VaultServer, vault_server
 
 from holdfast.auth.jwt import JwtMethod

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.processes.command import Holdfast
 from support.processes.running import Running
 from support.pytest_plugins.prerequisites import require

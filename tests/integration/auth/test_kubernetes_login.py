@@ -7,7 +7,7 @@ from typing import Any
 import jwt
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.servers.kube_server import ADMIN, KubeServer, kube_server
 
 from holdfast.auth.jwt import JwtMethod

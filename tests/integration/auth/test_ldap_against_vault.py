@@ -6,8 +6,8 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.core_node import CoreNode
 from support.login_pair import LoginPair
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.samples.engines import KEYTAB
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd

@@ -7,7 +7,7 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
 from support.servers.vault_server import vault_server

@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
 from support.histories.directories import PASSWORD, Directory, start_openldap
+from support.node.core_node import CoreNode
 
 from holdfast.auth.ldap import LdapMethod
 

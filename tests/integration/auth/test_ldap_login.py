@@ -8,9 +8,9 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.node.attention import attention_paths
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, self_signed, slapd
 
 from holdfast.auth.common import ldap_search

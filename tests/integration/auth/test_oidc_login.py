@@ -13,7 +13,7 @@ from urllib.parse import parse_qs, urljoin, urlsplit
 
 import pytest
 import requests
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.processes.running import Running
 from support.pytest_plugins.prerequisites import require
 

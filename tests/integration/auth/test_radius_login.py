@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from pyrad.client import Client
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.servers.freeradius import PASSWORD, SECRET, freeradius
 
 from holdfast.auth.radius import RadiusMethod, Server, accepted

@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 from pyrad.client import Client, Timeout
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.servers.freeradius import PASSWORD, SECRET, freeradius
 
 from holdfast.auth.radius import RadiusMethod

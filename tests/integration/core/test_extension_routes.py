@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
-from support import declared
+from support.node import declared
 from support.openapi import CAPTURE, Operation, both_documents
 from support.processes.http_node import Node
 

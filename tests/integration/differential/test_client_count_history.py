@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from support.client_count import CountingNode
+from support.node.client_count import CountingNode
 from support.processes.running import eventually
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import RaftVault, raft_vault

@@ -6,8 +6,8 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.core_node import CoreNode
 from support.login_pair import LoginPair
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.servers.samba import DOMAIN, PASSWORD, USERS, Samba, samba

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine
+from support.node.feature_levels import set_level
 from support.node.leases import count_lease_records
 from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.aws import POLICY

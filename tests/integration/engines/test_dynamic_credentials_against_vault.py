@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 import requests
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.samples.aws import POLICY
 from support.samples.kubernetes import RULES

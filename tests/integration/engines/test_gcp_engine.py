@@ -10,10 +10,10 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, pkcs12
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, mounted_node
+from support.node.feature_levels import set_level
 from support.processes.interrupted import check_no_orphaned_credentials
 from support.samples.gcp import BINDINGS, ENGINE
 

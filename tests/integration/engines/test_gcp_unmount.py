@@ -5,11 +5,11 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.google_cloud import GoogleCloud, google_cloud
 from support.node.attention import attention_items
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node, restart_node
+from support.node.feature_levels import set_level
 from support.node.obligations import OBLIGATIONS, listed_objects, work_for
 from support.samples.gcp import BINDINGS, ENGINE
 

@@ -7,7 +7,7 @@ from unittest import mock
 
 import ldap3
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.node.obligations import listed_objects, work_for

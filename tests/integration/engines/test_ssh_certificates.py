@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local.node import free_ports

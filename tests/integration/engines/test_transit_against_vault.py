@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
+from support.node.transit import exported_as, imported
 from support.servers.vault_server import TOKEN, vault_server
-from support.transit import exported_as, imported
 from support.vault_transit import KEYS, TEXT, ask, uses
 
 from holdfast.engines.transit import TransitEngine

@@ -5,7 +5,7 @@ from typing import Any
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.pytest_plugins.examples import examples
 
 from holdfast.auth.common import passwords

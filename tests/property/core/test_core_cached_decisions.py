@@ -11,8 +11,8 @@ from typing import Any
 
 import hypothesis.strategies as st
 from hypothesis import given, note, settings
-from support.audit_lines import entry_of
-from support.core_node import CoreNode
+from support.node.audit_lines import entry_of
+from support.node.core_node import CoreNode
 from support.other_engines import DoorMethod
 from support.pytest_plugins.examples import examples
 

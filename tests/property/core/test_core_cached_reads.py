@@ -6,9 +6,9 @@ from typing import Any
 
 import hypothesis.strategies as st
 from hypothesis import example, given, settings
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
+from support.node.read_front import without_caches
 from support.pytest_plugins.examples import examples
-from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker
 from holdfast.proto.errors import HoldfastError

@@ -10,8 +10,8 @@ from typing import Any
 
 import hypothesis.strategies as st
 from hypothesis import given, settings
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus, written
+from support.node.core_node import CoreNode
+from support.node.local_consensus import LocalConsensus, written
 from support.pytest_plugins.examples import examples
 
 from holdfast.cluster.raft.consensus import Applied, Outcome

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 import pytest
 import requests
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.pytest_plugins.examples import examples
 from support.servers.vault_server import TOKEN, VaultServer, vault_server
 

@@ -11,8 +11,8 @@ from typing import Any
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from support.core_node import CoreNode
 from support.naive_identity import Group, NaiveIdentity, Refused, Somebody
+from support.node.core_node import CoreNode
 from support.pytest_plugins.examples import examples
 
 from holdfast.core import tokens

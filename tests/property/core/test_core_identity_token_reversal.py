@@ -5,9 +5,9 @@ from typing import Any
 
 import jwt
 import pytest
-from support.core_node import CoreNode, run_due_work
 from support.histories.dice import Dice
-from support.reversals import SEEDS
+from support.node.core_node import CoreNode, run_due_work
+from support.node.reversals import SEEDS
 
 ALGORITHMS = ("ES256", "ES384", "EdDSA")
 DURATIONS_S = (60, 3600, 20_000, 200_000)

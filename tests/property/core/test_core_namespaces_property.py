@@ -10,7 +10,7 @@ from typing import Any
 import hypothesis.strategies as st
 from hypothesis import settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from support.core_node import CoreNode, run_due_work
+from support.node.core_node import CoreNode, run_due_work
 from support.pytest_plugins.examples import examples
 
 from holdfast.core.namespaces.table import stored_namespaces

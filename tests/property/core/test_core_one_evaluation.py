@@ -5,8 +5,8 @@ import re
 from typing import Any, NamedTuple
 
 import pytest
-from support import declared
-from support.core_node import CoreNode
+from support.node import declared
+from support.node.core_node import CoreNode
 from support.pytest_plugins.modes import SETTING
 
 from holdfast.core.pipeline.admission import Admission

@@ -10,10 +10,10 @@ from typing import Any
 import hypothesis.strategies as st
 import pytest
 from hypothesis import Phase, given, note, settings
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
+from support.node.read_front import without_caches
 from support.other_engines import DoorMethod
 from support.pytest_plugins.examples import examples
-from support.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Request

@@ -4,7 +4,7 @@ import asyncio
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.plugin.walking import walk
 from holdfast.storage.transaction import Transaction

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from support.crashing_consensus import Crash, CrashingConsensus
+from support.node.crashing_consensus import Crash, CrashingConsensus
 from support.node.engines import database_node, restart_node
 from support.pytest_plugins.examples import examples
 from support.samples.database import FakeDriver

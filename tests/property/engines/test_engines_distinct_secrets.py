@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.core_node import CoreNode, run_due_work
+from support.node.core_node import CoreNode, run_due_work
 from support.node.engines import mounted_node
 from support.pytest_plugins.cheap_secrets import small_rsa_keys
 from support.samples.aws import FakeAws

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 import pytest
-from support.subscriptions import EventNode, event_node
+from support.node.subscriptions import EventNode, event_node
 
 from holdfast.core.watch.events import Event
 from holdfast.proto.errors import (

@@ -6,8 +6,8 @@ from typing import Any
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from support.core_node import CoreNode, request_id
-from support.local_consensus import Fault
+from support.node.core_node import CoreNode, request_id
+from support.node.local_consensus import Fault
 from support.pytest_plugins.examples import examples
 from support.pytest_plugins.modes import is_vault_mode
 

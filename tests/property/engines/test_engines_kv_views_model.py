@@ -9,7 +9,7 @@ import msgspec
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.pytest_plugins.examples import examples
 
 from holdfast.gateways.aws import secrets as aws_secrets

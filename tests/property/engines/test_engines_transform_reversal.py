@@ -5,10 +5,10 @@ from string import digits
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
 from support.histories.dice import Dice
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.reversals import SEEDS, attempt
+from support.node.reversals import SEEDS, attempt
 
 from holdfast.engines.transform import TransformEngine
 

@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 import pytest
-from support.core_node import CoreNode
 from support.histories.dice import Dice
 from support.histories.transit_operations import Reversal, draw_key_change, draw_operation
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.reversals import SEEDS, attempt
+from support.node.reversals import SEEDS, attempt
 
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.key_types import TYPES

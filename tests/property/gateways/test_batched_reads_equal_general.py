@@ -8,8 +8,8 @@ import json
 import hypothesis.strategies as st
 import pytest
 from hypothesis import given, settings
+from support.node.read_front import PROTOCOLS, read_front, without_caches
 from support.pytest_plugins.examples import examples
-from support.read_front import PROTOCOLS, read_front, without_caches
 
 from holdfast.engines.transit import TransitEngine
 from holdfast.proto.errors import HoldfastError

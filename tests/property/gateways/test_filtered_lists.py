@@ -13,7 +13,7 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 from support.azure_in_process import Azure
 from support.boto3_in_process import boto3_client
-from support.gateway import vault_raw_response
+from support.node.gateway import vault_raw_response
 from support.node.kv import KvNode, list_rule, rule
 
 from holdfast.engines.kv.listing import detailed, search

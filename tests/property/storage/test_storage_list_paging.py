@@ -5,9 +5,9 @@ import os
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
+from support.node.storage_reader import StoreReader
 from support.pytest_plugins.examples import examples
-from support.storage_reader import StoreReader
 
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.keyring import Keyring

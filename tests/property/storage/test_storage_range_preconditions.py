@@ -7,8 +7,8 @@ from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.memory_store import MemoryStore
-from support.storage_reader import StoreReader
+from support.node.memory_store import MemoryStore
+from support.node.storage_reader import StoreReader
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Outcome

@@ -8,7 +8,7 @@ from pathlib import Path
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.pytest_plugins.examples import examples
 
 from holdfast.storage.rocksdb import RocksStore

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 from cryptography.x509.ocsp import OCSPCertStatus
 from support.ca_histories.material import Party, Signed, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.pki import crl, parsed, run_periodic_work
 from support.servers.vault_server import TOKEN
 

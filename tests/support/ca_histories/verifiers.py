@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from OpenSSL import crypto
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 VALID = "valid"
 REVOKED = "certificate revoked"

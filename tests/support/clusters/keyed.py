@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 from support.clusters.replicating import ReplicatingCluster, follow, until
-from support.seal_managers import bootstrap
+from support.node.seal_managers import bootstrap
 
 from holdfast.cluster.leader_loop import LeaderLoop
 from holdfast.cluster.raft.consensus import Applied

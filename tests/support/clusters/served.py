@@ -9,9 +9,9 @@ from typing import Any, Self
 
 from support.clusters.keyed import KeyedCluster
 from support.clusters.replicating import until
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.kv import SavedSnapshots
-from support.watches import new_watches
+from support.node.watches import new_watches
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core import tokens

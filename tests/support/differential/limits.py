@@ -4,8 +4,8 @@ import ipaddress
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from support.core_node import CoreNode
-from support.declared import mounted
+from support.node.core_node import CoreNode
+from support.node.declared import mounted
 
 from holdfast.core.mounts.paths import Pattern
 from holdfast.core.mounts.router import MountedEngine

@@ -10,8 +10,8 @@ from support.golden.base import ScriptError, options
 from support.golden.client_commands import ClientCommands
 from support.golden.facts import fact, record, summary, terms
 from support.golden.link_commands import LinkCommands
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.raft_machine import HISTORY, members, put
 
 from holdfast.cluster.raft import membership

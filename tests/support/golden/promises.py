@@ -10,7 +10,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterable, Mapping
 
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.cluster.raft.consensus import Applied, Outcome
 from holdfast.cluster.raft.entries import Entry, Kind, split_batches

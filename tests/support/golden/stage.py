@@ -15,8 +15,8 @@ from typing import Any
 import structlog
 from support.golden import trace
 from support.golden.promises import Promises, Violation
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.raft_machine import HISTORY, members, message_of
 
 from holdfast.cluster.raft import membership

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from support.histories.dice import Dice
 from support.histories.products import Pair, Product, Products, succeeded
 from support.histories.transit_operations import Reversal, draw_key_change, draw_operation
-from support.transit import wrapped
+from support.node.transit import wrapped
 from support.vault_transit import AEADS, CURVES, KEYS
 
 _SIGNERS = (*CURVES, "ed25519", "rsa-2048")

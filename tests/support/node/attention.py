@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.attention.index_builder import IDLE_S, IndexBuilder
 from holdfast.core.background.mount_index import MountIndex

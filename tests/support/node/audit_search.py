@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import msgspec
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime

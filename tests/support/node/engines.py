@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
 from support.node.jobs import LeaderJobs
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.core.leases.expiration_manager import GRACE_S
 from holdfast.core.plugin import Engine

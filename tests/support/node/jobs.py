@@ -14,7 +14,7 @@ from holdfast.core.leases.expiration_manager import BUSY_S, TICK_S, ExpirationMa
 from holdfast.core.plugin import Engine
 
 if TYPE_CHECKING:
-    from support.core_node import CoreNode
+    from support.node.core_node import CoreNode
 
 
 class Counts:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
-from support.core_node import CoreNode, RecordingAuditDevice
+from support.node.core_node import CoreNode, RecordingAuditDevice
 from support.snapshot_files import file_of, metadata_of
 
 from holdfast.cluster.snapshot.restore import Head

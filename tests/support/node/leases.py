@@ -2,9 +2,9 @@
 
 from typing import Any
 
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.core.background.garbage_collection import remove_below
 from holdfast.core.plugin import Engine

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from support.core_node import CoreNode, run_due_work
+from support.node.core_node import CoreNode, run_due_work
 
 OBLIGATIONS = "sys/leases/obligations"
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 from cryptography import x509
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.engines.pki import PkiEngine
 

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 from unittest.mock import AsyncMock
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.assembly import Settings

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.crashing_consensus import CrashingConsensus
+from support.node.core_node import CoreNode
+from support.node.crashing_consensus import CrashingConsensus
 from support.node.engines import mounted_node, restart_node
 from support.node.leases import count_lease_records
 

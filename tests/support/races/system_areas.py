@@ -7,7 +7,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from cryptography.hazmat.primitives.hashes import SHA1
 from cryptography.hazmat.primitives.twofactor.hotp import HOTP
-from support.approvers import control_group
+from support.node.approvers import control_group
 from support.races.plugin_areas import steps_of
 from support.races.steps import Area, Comparison, Step, delete, listing, read, write
 from support.samples import core as core_samples

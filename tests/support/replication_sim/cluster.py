@@ -16,8 +16,8 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 from unittest import mock
 
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.replication_sim.database import PLUGIN, Database
 from support.replication_sim.environment import CLUSTER_NAME, Trace
 from support.replication_sim.network import Endpoint, Network

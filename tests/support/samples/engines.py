@@ -2,7 +2,7 @@
 
 from support.client_certificates import Authority
 from support.issuer import Issuer
-from support.memoized_compute import asked_by_an_operator
+from support.node.memoized_compute import asked_by_an_operator
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.aws import AwsMethod

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from support.memoized_compute import asked_by_an_operator
+from support.node.memoized_compute import asked_by_an_operator
 
 from holdfast.core.plugin import PathSpec
 from holdfast.core.plugin.conformance import Conformance, Sample

@@ -1,6 +1,6 @@
 """Conformance samples for the SSH engine."""
 
-from support.memoized_compute import asked_by_an_operator
+from support.node.memoized_compute import asked_by_an_operator
 
 from holdfast.core.plugin.conformance import Conformance, Sample
 from holdfast.engines.ssh import SshEngine

@@ -8,8 +8,8 @@ import functools
 import json
 from datetime import UTC, datetime
 
-from support.memoized_compute import asked_by_an_operator
-from support.transit import certified, wrapped, wrapping_key
+from support.node.memoized_compute import asked_by_an_operator
+from support.node.transit import certified, wrapped, wrapping_key
 from support.vault_transit import CONTEXT, GOLDEN, TEXT
 
 from holdfast.core.plugin import HandlerContext, Operation

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.raft_machine import members
 
 from holdfast.cluster.raft import membership, messages

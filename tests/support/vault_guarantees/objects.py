@@ -3,7 +3,7 @@
 from typing import Any
 
 from support.azure_in_process import Azure
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import HoldfastError
 

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 import botocore.session
 from support.api_surface import AZURE
-from support.core_node import CoreNode
-from support.declared import fitting, mounted
+from support.node.core_node import CoreNode
+from support.node.declared import fitting, mounted
 from support.samples.pki import authority
 from support.vault_guarantees.objects import DIGEST, MOUNTS, POLICY
 from support.vault_transit import GOLDEN

@@ -9,11 +9,11 @@ from botocore import xform_name
 from botocore.exceptions import ClientError
 from support.azure_in_process import Azure
 from support.boto3_in_process import boto3_client
-from support.core_node import CoreNode
 from support.node.attention import edit_mount
+from support.node.core_node import CoreNode
 from support.node.jobs import LeaderJobs
 from support.node.kv import ALL, SavedSnapshots, rule
-from support.transit import wrapping_key
+from support.node.transit import wrapping_key
 from support.vault_guarantees import objects, routes
 from support.vault_guarantees.objects import DAYS, MOUNTS
 from support.vault_guarantees.routes import Probe

@@ -13,8 +13,8 @@ from unittest.mock import AsyncMock
 import jwt
 import pytest
 from support.client_certificates import Authority
-from support.core_node import CoreNode
 from support.issuer import Issuer
+from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 
 from holdfast.auth import github, kerberos, kubernetes, radius

@@ -5,8 +5,8 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode, request_id
+from support.node.feature_levels import set_level
 
 from holdfast.auth.approle import ApproleMethod, roles, tidy
 from holdfast.core.mounts.scope import ROOT

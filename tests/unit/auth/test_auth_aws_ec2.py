@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from botocore import exceptions
 from cryptography import x509
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.aws import api, configuration, documents, instances, signed_request
 from holdfast.auth.aws.engine import AwsMethod

@@ -4,7 +4,7 @@ import time
 
 import pytest
 from support.aws_cloud import aws_cloud
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.proto.errors import Unauthenticated

@@ -11,8 +11,8 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
 from support.google_cloud import GoogleCloud, google_cloud
+from support.node.core_node import CoreNode
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.azure import AzureMethod

@@ -4,9 +4,9 @@ import base64
 import ssl
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.foreign_x509 import HOST, KEY_PEM, FixedEncoder, sequence, sign
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.pki import WEB
 from support.stub_http_server import stub_http_server
 

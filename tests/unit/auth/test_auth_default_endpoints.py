@@ -13,7 +13,7 @@ from unittest import mock
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.aws import AwsMethod, api
 from holdfast.auth.azure import AzureMethod

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
 from support.google_cloud import GoogleCloud, google_cloud
 from support.node.attention import attention_items
+from support.node.core_node import CoreNode
 
 from holdfast.auth.gcp import GcpMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
 from support.node.attention import attention_items
+from support.node.core_node import CoreNode
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.github import GithubMethod, member

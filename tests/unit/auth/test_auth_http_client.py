@@ -7,8 +7,8 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
 from support.issuer import issuer
+from support.node.core_node import CoreNode
 from support.stub_http_server import stub_http_server
 
 from holdfast.auth import kubernetes, radius

@@ -4,7 +4,7 @@ import unicodedata
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth import ldap
 from holdfast.auth.aws import api, documents

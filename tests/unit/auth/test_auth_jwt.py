@@ -8,8 +8,8 @@ from typing import Any
 import jwt
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
 from support.issuer import Issuer, issuer
+from support.node.core_node import CoreNode
 
 from holdfast.auth.common import jwt_keys as key_source
 from holdfast.auth.common.rejections import LoginRejected, login_path

@@ -9,9 +9,9 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.issuer import Issuer, issuer
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.common import jwt_keys

@@ -7,10 +7,10 @@ from typing import Any
 
 import jwt
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.issuer import Issuer
-from support.stored_state import findings
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
+from support.node.stored_state import findings
 from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.kubernetes import KubernetesMethod

@@ -6,8 +6,8 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from support.core_node import CoreNode
 from support.issuer import Issuer, issuer
+from support.node.core_node import CoreNode
 
 from holdfast.auth.jwt import OidcMethod
 from holdfast.auth.jwt.browser import COMMAND_URI, VALID_S

@@ -5,8 +5,8 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from support.core_node import CoreNode
 from support.issuer import issuer
+from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 
 from holdfast.auth import kerberos, kubernetes, ldap, radius

@@ -11,11 +11,11 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.client_certificates import Authority
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.issuer import issuer
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
+from support.node.stored_state import findings
 from support.samples.engines import KEYTAB
-from support.stored_state import findings
 from support.stub_http_server import stub_http_server
 
 from holdfast.auth import github, kerberos

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.aws import api, documents
 from holdfast.auth.aws.engine import AwsMethod

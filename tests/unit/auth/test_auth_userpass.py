@@ -2,7 +2,7 @@
 
 import bcrypt
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import Inconsistent, Unauthenticated
 from holdfast.storage.transaction import Transaction

@@ -8,8 +8,8 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.declared import mounted
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.declared import mounted
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.mounts.resolved_route import resolve_route

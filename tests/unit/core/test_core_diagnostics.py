@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts import diagnostics
 from holdfast.core.plugin import HandlerContext, Integer, Operation, OperationSpec, PathSpec, Response, StorageView

@@ -5,8 +5,8 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.core.background.mount_index import MountIndex

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 from support.accounts import AccountsEngine, Outside
 from support.checkout import tracked
-from support.core_node import CoreNode, run_due_work
 from support.damaging_engine import GARBAGE, damage
+from support.node.core_node import CoreNode, run_due_work
 from support.node.leases import issue_lease, lease_node, live_credentials
-from support.stored_state import store
+from support.node.stored_state import store
 
 from holdfast.client.cli.errors import next_step
 from holdfast.core.plugin import Response, SideEffect, records

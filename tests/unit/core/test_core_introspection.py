@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.core.mounts.introspection import DESCRIBED_MAX

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.aws import lists

@@ -7,8 +7,20 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
-from support.declared import NAME, SECRET, Declared, Recorder, declared, fitting, malformed, odd, product, shown, unfit
+from support.node.core_node import CoreNode
+from support.node.declared import (
+    NAME,
+    SECRET,
+    Declared,
+    Recorder,
+    declared,
+    fitting,
+    malformed,
+    odd,
+    product,
+    shown,
+    unfit,
+)
 
 from holdfast.core.plugin.conformance.memory import MemoryView
 from holdfast.core.plugin.conformance.shown import loggable_text

@@ -8,7 +8,7 @@ import jwt
 import pytest
 from cryptography import x509
 from support.client_certificates import Authority
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth import kubernetes
 from holdfast.auth.aws import AwsMethod

@@ -6,7 +6,7 @@ import string
 from collections import Counter
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.policy.passwords import read
 from holdfast.proto.errors import InvalidArgument, NotFound

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 import structlog
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.background.periodic import PeriodicWork

@@ -8,10 +8,10 @@ from functools import partial
 import msgspec
 import pytest
 from support.client_certificates import Authority
-from support.core_node import CoreNode
 from support.damaging_engine import GARBAGE, find_paths
 from support.node.attention import attention_items, edit_mount
-from support.stored_state import store
+from support.node.core_node import CoreNode
+from support.node.stored_state import store
 
 from holdfast.auth.aws.instances import Seen
 from holdfast.auth.cert import crls

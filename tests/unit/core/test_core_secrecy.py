@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id
-from support.local_consensus import Fault
+from support.node.core_node import CoreNode, request_id
+from support.node.local_consensus import Fault
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker, AuditEntry, AuditTrail, Hasher

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.background import usage as survey_module
 from holdfast.core.background.mount_index import MountIndex

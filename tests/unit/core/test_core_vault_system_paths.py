@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.gateways.asgi import Event
 from holdfast.gateways.ui.gateway import with_custom_headers

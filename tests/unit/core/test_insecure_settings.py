@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import pytest
-from support.core_node import CoreNode
 from support.issuer import issuer
+from support.node.core_node import CoreNode
 
 from holdfast.auth.common.jwt_keys import check_discovered_url
 from holdfast.common import insecure

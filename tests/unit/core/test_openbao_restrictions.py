@@ -1,7 +1,7 @@
 """A restriction that only OpenBao has is rejected instead of being ignored."""
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.server import plugins

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from support.aws_cloud import AwsCloud, aws_cloud
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.stub_http_server import stub_http_server
 

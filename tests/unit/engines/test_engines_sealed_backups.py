@@ -3,7 +3,7 @@
 import json
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.engines.pki import PkiEngine
 from holdfast.engines.transit import TransitEngine

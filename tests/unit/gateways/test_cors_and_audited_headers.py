@@ -3,10 +3,10 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.feature_levels import set_level
-from support.gateway import Meter
-from support.http_wire import connect, echo
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.feature_levels import set_level
+from support.node.gateway import Meter
+from support.node.http_wire import connect, echo
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker

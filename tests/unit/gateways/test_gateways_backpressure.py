@@ -7,7 +7,7 @@ from typing import Any
 
 import grpc
 import pytest
-from support.gateway import Meter, Served, served
+from support.node.gateway import Meter, Served, served
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.gateways.asgi import Event

@@ -9,7 +9,7 @@ from unittest import mock
 import h2.connection
 import h2.settings
 import pytest
-from support.read_front import PROTOCOLS, encode_get, read_front
+from support.node.read_front import PROTOCOLS, encode_get, read_front
 
 from holdfast.core.pipeline.role import ClusterRole
 from holdfast.core.reads.batch_queue import READS_MAX

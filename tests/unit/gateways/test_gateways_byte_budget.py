@@ -7,8 +7,8 @@ import tracemalloc
 from unittest.mock import Mock
 
 import pytest
-from support.core_node import CoreNode
-from support.front_end import serving_node
+from support.node.core_node import CoreNode
+from support.node.front_end import serving_node
 
 from holdfast.core.request import Operation, Request
 from holdfast.core.shares.budget import SMALL_BYTES, current_account

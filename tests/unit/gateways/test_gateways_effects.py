@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 from support.boto3_in_process import boto3_client
-from support.core_node import CoreNode
-from support.gateway import Meter, vault_raw_response
+from support.node.core_node import CoreNode
+from support.node.gateway import Meter, vault_raw_response
 
 from holdfast.engines.transit import TransitEngine
 from holdfast.gateways.asgi import Event

@@ -7,9 +7,9 @@ from functools import partial
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.front_end import serving_node
-from support.gateway import Meter, aws_headers
+from support.node.core_node import CoreNode
+from support.node.front_end import serving_node
+from support.node.gateway import Meter, aws_headers
 
 from holdfast.gateways.asgi import App, Event, Receive, Scope, Send
 from holdfast.gateways.aws.gateway import AwsGateway, token_of_access_key

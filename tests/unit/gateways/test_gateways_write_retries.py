@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 from support.boto3_in_process import boto3_client
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.gateway import Meter, vault_raw_response
-from support.local_consensus import Fault, LocalConsensus
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.gateway import Meter, vault_raw_response
+from support.node.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker

@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode, request_id
-from support.gateway import Meter, aws_headers, vault_json_response, vault_raw_response
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode, request_id
 from support.node.engines import mounted_node
+from support.node.gateway import Meter, aws_headers, vault_json_response, vault_raw_response
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime

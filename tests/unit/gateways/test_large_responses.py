@@ -10,9 +10,9 @@ from types import FrameType
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id
-from support.declared import Recorder
-from support.gateway import vault_json_response, vault_raw_response
+from support.node.core_node import CoreNode, request_id
+from support.node.declared import Recorder
+from support.node.gateway import vault_json_response, vault_raw_response
 
 from holdfast.common import json_codec
 from holdfast.core.audit import AuditBroker

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.peers import PATIENCE_S, Certs, cluster, eventually
 
 from holdfast.cluster.runtime import Runtime

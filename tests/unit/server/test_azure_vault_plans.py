@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.client.cli.azure_vault.plan import Change, VaultSettings, plan_changes
 from holdfast.client.local_errors import LocalError

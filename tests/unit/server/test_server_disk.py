@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import ConsensusStatus, Member, Role
 from holdfast.proto.errors import NoSpace, StorageFailed

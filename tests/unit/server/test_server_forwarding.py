@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from support.front_end import Switchboard
+from support.node.front_end import Switchboard
 from support.pytest_plugins.examples import examples
 
 from holdfast.core.pipeline import response_codec

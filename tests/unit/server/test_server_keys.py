@@ -1,8 +1,8 @@
 """KeysService with a real core and seal: authorization, forwarding and auditing."""
 
 import pytest
-from support.audit_lines import entry_of
-from support.front_end import CallFailed, FrontEndNode, serving_node, two_nodes
+from support.node.audit_lines import entry_of
+from support.node.front_end import CallFailed, FrontEndNode, serving_node, two_nodes
 
 from holdfast.cluster.raft.consensus import Member, Role
 from holdfast.cluster.seal import key_sender

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 from support.client_certificates import Authority
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView
 from holdfast.core.plugin.internal.catalog import Plugin

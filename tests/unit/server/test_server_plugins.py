@@ -1,7 +1,7 @@
 """Configured plug-ins are loaded and listed, and an invalid entry is named in the error."""
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.catalog import catalog_mounts
 from holdfast.proto.errors import NotFound

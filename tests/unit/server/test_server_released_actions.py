@@ -6,7 +6,7 @@ The requests and responses were captured from a node of that release.
 from collections.abc import Mapping
 
 import pytest
-from support.front_end import Port, Switchboard, one_node
+from support.node.front_end import Port, Switchboard, one_node
 
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import InvalidArgument, OutcomeUnknown, Unimplemented

@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
-from support.front_end import CallFailed, FrontEndNode, serving_nodes
-from support.providers import Vaults, entries
+from support.node.front_end import CallFailed, FrontEndNode, serving_nodes
+from support.node.providers import Vaults, entries
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.seal.providers.contract import Health, ProviderError

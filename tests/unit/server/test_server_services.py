@@ -7,7 +7,7 @@ from typing import Any
 import grpc
 import pytest
 from google.protobuf.duration_pb2 import Duration
-from support.front_end import CallFailed, FrontEndNode, serving_node, serving_nodes
+from support.node.front_end import CallFailed, FrontEndNode, serving_node, serving_nodes
 
 from holdfast.core.request import Request, Response
 from holdfast.proto.errors import Corruption, Diverged

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 from openapi_spec_validator import OpenAPIV31SpecValidator
-from support.front_end import FrontEndNode, serving_node, two_nodes
+from support.node.front_end import FrontEndNode, serving_node, two_nodes
 
 from holdfast.cluster.seal.key_policy import KeyPolicy
 from holdfast.common import insecure

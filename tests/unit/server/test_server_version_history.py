@@ -1,7 +1,7 @@
 """Which versions have led the cluster."""
 
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.server.members.version_history import VersionHistory

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.client_certificates import Authority
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.pytest_plugins.prerequisites import ROOT
 from support.races.plugin_areas import PLUGIN_AREAS
 

@@ -5,7 +5,7 @@ import secrets
 from collections.abc import Sequence
 
 import pytest
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted
 from holdfast.proto.errors import NotFound

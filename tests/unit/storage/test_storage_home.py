@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support.memory_home import MemoryHome
+from support.node.memory_home import MemoryHome
 
 from holdfast.proto.errors import Corruption, FailedPrecondition, NoSpace
 from holdfast.storage.home import StateCopy, StateHome, checked_files, digest_of_names

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterator
 from random import Random
 
 import pytest
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.proto.errors import Corruption
 from holdfast.storage.keys import frame

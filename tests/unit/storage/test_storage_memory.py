@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.proto.errors import StorageFailed
 from holdfast.storage.store import STORE_KEY_BYTES_MAX, STORE_VALUE_BYTES_MAX

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
-from support.memory_store import MemoryStore
-from support.storage_reader import StoreReader
+from support.node.memory_store import MemoryStore
+from support.node.storage_reader import StoreReader
 
 from holdfast.core.plugin.internal.contract import StorageView
 from holdfast.proto.errors import Corruption, InvalidArgument, Sealed

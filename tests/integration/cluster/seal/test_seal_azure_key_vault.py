@@ -7,8 +7,8 @@ import msgspec
 import pytest
 from azure.keyvault.keys import KeyClient
 from support.azure_clients import AzureClients
+from support.node.providers import KEY, ByProcess, binding_of, failure_of
 from support.processes.running import Running, configured, eventually, running_cluster
-from support.providers import KEY, ByProcess, binding_of, failure_of
 
 from holdfast.cluster.seal.providers.azurekeyvault import AZUREKEYVAULT
 from holdfast.cluster.seal.providers.contract import Health

@@ -21,11 +21,11 @@ from urllib.parse import urlsplit
 import pytest
 from structlog.testing import capture_logs
 from support.client_certificates import Authority
-from support.core_node import CoreNode
 from support.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, Provider, running_provider
 from support.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
 from support.integrations import CASES, SELF_CONTAINED, Case, Mount, answer_http, directory
 from support.node.attention import attention_items, attention_paths
+from support.node.core_node import CoreNode
 from support.processes.running import Running, configured, eventually, running_cluster
 from support.servers.freeradius import freeradius
 from support.servers.kdc import kerberos

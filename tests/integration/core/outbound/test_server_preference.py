@@ -11,9 +11,9 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from support.core_node import CoreNode
 from support.faulty_peers import faulty_peer, faulty_udp_peer
 from support.integrations import directory
+from support.node.core_node import CoreNode
 from support.node.engines import database_node
 from support.servers.postgres import Postgres, postgres
 from support.servers.slapd import PASSWORDS, slapd

@@ -9,10 +9,10 @@ from unittest.mock import patch
 import msgspec
 import pytest
 from support import plugins
-from support.core_node import CoreNode, RecordingAuditDevice, request_id
-from support.feature_levels import set_level
-from support.local_consensus import Fault, LocalConsensus
+from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
+from support.node.feature_levels import set_level
 from support.node.jobs import Counts
+from support.node.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime

@@ -8,7 +8,7 @@ from typing import Any
 import pymysql
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import database_node, read_app_secret, rotation_node
 from support.node.leases import count_lease_records
 from support.servers.mysql import ADMIN, CREATION, PASSWORD, MysqlServer, mysql_server

@@ -14,7 +14,7 @@ import pytest
 from pymongo.common import URI_OPTIONS_VALIDATOR_MAP
 from pymongo.errors import OperationFailure
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import database_node, engine_node
 from support.node.leases import count_lease_records
 from support.servers.nosql import ADMIN, PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import psycopg
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
 from support.node.leases import count_lease_records
 from support.servers.postgres import ADMIN, CREATION, PASSWORD, Postgres, postgres

@@ -11,7 +11,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, read_app_secret, rotation_node
 from support.servers.postgres import CREATION, Postgres, postgres
 

@@ -15,10 +15,10 @@ from itertools import islice
 from typing import Any
 
 import pytest
+from support.node.subscriptions import SUBSCRIBE, grant
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configure, eventually, running_cluster
 from support.processes.vault_process import run_vault
-from support.subscriptions import SUBSCRIBE, grant
 from support.websocket_client import open_websocket
 
 from holdfast.client import CachedKv

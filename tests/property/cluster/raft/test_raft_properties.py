@@ -3,7 +3,7 @@
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.pytest_plugins.examples import examples
 from support.raft_machine import entries_of, members, noop, put
 

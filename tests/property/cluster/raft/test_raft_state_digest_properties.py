@@ -2,7 +2,7 @@
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.raft_machine import entries_of
 
 from holdfast.cluster.raft.scrub import verify

@@ -8,10 +8,10 @@ import asyncio
 from hypothesis import event, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from support.crashing_consensus import Crash, CrashingConsensus
-from support.local_consensus import Fault
+from support.node.crashing_consensus import Crash, CrashingConsensus
+from support.node.local_consensus import Fault
+from support.node.seal_managers import initialized, manager_of, stream, unsealed
 from support.pytest_plugins.examples import examples
-from support.seal_managers import initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted
 from holdfast.cluster.runtime import Runtime

@@ -7,9 +7,9 @@ import hashlib
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
+from support.node.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, initialized, manager_of
 from support.pytest_plugins.examples import examples
-from support.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, initialized, manager_of
 
 from holdfast.cluster.seal.shares import decode
 from holdfast.proto.errors import AlreadyInitialized, Sealed, ShareRejected, Uninitialized

@@ -9,9 +9,9 @@ import asyncio
 from hypothesis import event, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
-from support.crashing_consensus import Crash, CrashingConsensus
+from support.node.crashing_consensus import Crash, CrashingConsensus
+from support.node.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, initialized, manager_of, stream, unsealed
 from support.pytest_plugins.examples import examples
-from support.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.records import SEAL_KEY, decode_config

@@ -3,8 +3,8 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from support import gf256_reference as reference
+from support.node.seal_managers import stream
 from support.pytest_plugins.examples import examples
-from support.seal_managers import stream
 
 from holdfast.cluster.seal.shamir import combine, multiply, split
 

@@ -14,7 +14,7 @@ import uvloop
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.cluster.hsm import processes

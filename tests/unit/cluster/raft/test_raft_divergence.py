@@ -1,7 +1,7 @@
 """Divergence detection: digest comparison, stopping diverged nodes, and scrubbing."""
 
 import pytest
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.raft_machine import SingleMachine, entries_of, put, raises
 
 from holdfast.cluster.raft.divergence import SAMPLES_KEPT, Comparison, FollowerComparison, StateMark

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 import pytest
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.raft_machine import SingleMachine, entries_of, members, noop, put
 
 from holdfast.cluster.raft import membership

@@ -5,8 +5,8 @@ import random
 import threading
 
 import pytest
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, until
 from support.raft_machine import SingleMachine, entries_of, member, members, noop, put
 

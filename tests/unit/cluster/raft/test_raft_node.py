@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 import uvloop
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, running, until
 from support.raft_machine import HISTORY, SingleMachine, member, members, put
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from support.memory_home import MemoryHome
+from support.node.memory_home import MemoryHome
 from support.raft_cluster import LoopCluster, healthy, until, until_async
 from support.raft_machine import put
 

@@ -4,8 +4,8 @@ import hashlib
 from dataclasses import replace
 
 import pytest
-from support.memory_home import MemoryHome, MemoryReception
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome, MemoryReception
+from support.node.memory_store import MemoryStore
 from support.raft_machine import SingleMachine, entries_of, member, noop, put, raises
 
 from holdfast.cluster.raft import snapshot_receiver

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 import pytest
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 from support.raft_machine import entries_of, members, put
 
 from holdfast.cluster.raft import membership

@@ -4,7 +4,7 @@ from itertools import product
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.cluster.raft.state_machine import DATA, StateMachine
 from holdfast.cluster.replication.extent import Extent

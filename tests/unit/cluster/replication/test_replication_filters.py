@@ -12,7 +12,7 @@ from support.clusters import clusters
 from support.clusters.keyed import KeyedCluster
 from support.clusters.replicating import until
 from support.clusters.served import ServedCluster
-from support.core_node import run_due_work
+from support.node.core_node import run_due_work
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode

@@ -10,8 +10,8 @@ from support.clusters import clusters
 from support.clusters.keyed import KeyedCluster
 from support.clusters.replicating import copy, until, wait_in_sync
 from support.keyed_restores import force_restore, restore, save
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import forks, timelines, unsent

@@ -6,8 +6,8 @@ from itertools import product
 import pytest
 from support.clusters import clusters
 from support.clusters.replicating import copy, until, wait_in_sync
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode

@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from support.clusters import clusters, primary_and_secondary
 from support.clusters.served import ServedCluster
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode

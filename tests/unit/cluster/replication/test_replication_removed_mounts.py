@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
-from support.core_node import run_due_work
+from support.node.core_node import run_due_work
 from support.node.jobs import Counts
 from support.samples.database import FakeDriver
 from support.virtual_time import virtual

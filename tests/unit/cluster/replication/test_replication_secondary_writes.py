@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
-from support.core_node import request_id
+from support.node.core_node import request_id
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication import wire

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from support.core_node import CoreNode, run_due_work
-from support.failover import Failover
-from support.feature_levels import set_level
 from support.node.attention import build_indexes, index_builder, indexed_names
+from support.node.core_node import CoreNode, run_due_work
+from support.node.failover import Failover
+from support.node.feature_levels import set_level
 
 from holdfast.cluster.replication.unsent import UnsentPart
 from holdfast.core.leases import store as leases

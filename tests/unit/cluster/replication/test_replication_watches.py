@@ -5,7 +5,7 @@ from contextlib import AsyncExitStack
 import pytest
 from support.clusters import primary_and_secondary
 from support.clusters.served import ServedCluster
-from support.subscriptions import Interrupted, next_event
+from support.node.subscriptions import Interrupted, next_event
 from support.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode

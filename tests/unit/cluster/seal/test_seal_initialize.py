@@ -5,8 +5,8 @@ import itertools
 from collections.abc import Callable
 
 import pytest
-from support.local_consensus import Fault, LocalConsensus
-from support.seal_managers import bootstrap, initialized, manager_of, stream, unsealed
+from support.node.local_consensus import Fault, LocalConsensus
+from support.node.seal_managers import bootstrap, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Role
 from holdfast.cluster.seal.initialize import commit, prepare, split_counts

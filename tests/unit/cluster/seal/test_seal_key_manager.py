@@ -4,8 +4,8 @@ import asyncio
 
 import msgspec
 import pytest
-from support.local_consensus import Fault, LocalConsensus
-from support.seal_managers import (
+from support.node.local_consensus import Fault, LocalConsensus
+from support.node.seal_managers import (
     BOOTSTRAP_PATH,
     BOOTSTRAP_VALUE,
     Clock,

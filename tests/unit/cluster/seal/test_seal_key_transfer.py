@@ -5,7 +5,7 @@ import pickle
 
 import msgspec
 import pytest
-from support.seal_managers import stream
+from support.node.seal_managers import stream
 
 from holdfast.cluster.seal.key_transfer import KeyRequest, PendingKey, wrap
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument

@@ -5,8 +5,8 @@ import gc
 import pickle
 
 import pytest
-from support.local_consensus import LocalConsensus
-from support.seal_managers import (
+from support.node.local_consensus import LocalConsensus
+from support.node.seal_managers import (
     BOOTSTRAP_PATH,
     BOOTSTRAP_VALUE,
     initialized,

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
-from support.local_consensus import LocalConsensus
-from support.seal_managers import Clock, initialized, manager_of, unsealed
+from support.node.local_consensus import LocalConsensus
+from support.node.seal_managers import Clock, initialized, manager_of, unsealed
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.runtime import Runtime

@@ -4,7 +4,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.seal_managers import stream
+from support.node.seal_managers import stream
 
 from holdfast.cluster.seal.records import SealConfig, decode_config, encode_config, make_config
 from holdfast.proto.errors import Corruption, ShareRejected

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 import pyrage
 import pysequoia
 import pytest
-from support.local_consensus import Fault, LocalConsensus
-from support.seal_managers import open_node, stream, unsealed
+from support.node.local_consensus import Fault, LocalConsensus
+from support.node.seal_managers import open_node, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Outcome, Role
 from holdfast.cluster.runtime import Runtime

@@ -1,7 +1,7 @@
 """A removed node discards its keys, including any that it receives later."""
 
-from support.local_consensus import LocalConsensus
-from support.seal_managers import initialized, manager_of, unsealed
+from support.node.local_consensus import LocalConsensus
+from support.node.seal_managers import initialized, manager_of, unsealed
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.cluster.seal.quorum_guard import REASON, RemovalGuard

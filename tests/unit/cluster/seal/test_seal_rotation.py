@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
-from support.local_consensus import Fault, LocalConsensus
-from support.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, manager_of, open_node, stream, unsealed
+from support.node.local_consensus import Fault, LocalConsensus
+from support.node.seal_managers import BOOTSTRAP_PATH, BOOTSTRAP_VALUE, manager_of, open_node, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted
 from holdfast.cluster.seal.records import KEYRING_KEY

@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 from support import gf256_reference as reference
-from support.seal_managers import stream
+from support.node.seal_managers import stream
 
 from holdfast.cluster.seal.shamir import combine, inverse, multiply, split
 

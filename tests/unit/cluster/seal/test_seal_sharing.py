@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.front_end import Port, Switchboard
-from support.local_consensus import LocalConsensus
-from support.seal_managers import Clock, initialized, manager_of, stream, unsealed
+from support.node.front_end import Port, Switchboard
+from support.node.local_consensus import LocalConsensus
+from support.node.seal_managers import Clock, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.raft.consensus import Member, Role
 from holdfast.cluster.runtime import Runtime

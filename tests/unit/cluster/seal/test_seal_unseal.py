@@ -1,7 +1,7 @@
 """Collecting unseal shares: progress, completion, reset and rejection."""
 
 import pytest
-from support.seal_managers import stream
+from support.node.seal_managers import stream
 
 from holdfast.cluster.seal import shamir
 from holdfast.cluster.seal.shares import Share, rejected

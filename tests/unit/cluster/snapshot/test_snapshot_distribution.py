@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from support.memory_home import MemoryHome
+from support.node.memory_home import MemoryHome
 from support.snapshot_files import file_of
 
 from holdfast.cluster.peer.calls import Handler

@@ -7,9 +7,9 @@ from contextlib import aclosing
 
 import msgspec
 import pytest
-from support.memory_home import MemoryHome
-from support.memory_store import MemoryStore
-from support.seal_managers import open_node
+from support.node.memory_home import MemoryHome
+from support.node.memory_store import MemoryStore
+from support.node.seal_managers import open_node
 
 from holdfast.cluster.raft.membership import Configuration
 from holdfast.cluster.raft.state_copy import CopiedState

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from support.client_certificates import Authority
-from support.core_node import CoreNode
 from support.node.attention import attention_items
+from support.node.core_node import CoreNode
 from support.node.jobs import LeaderJobs
 from support.node.pki import crl, parsed
 

@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
-from support.local_consensus import written
 from support.node.attention import attention_paths, build_indexes, edit_mount, index_builder, indexed_names
+from support.node.core_node import CoreNode
 from support.node.engines import rotation_node
+from support.node.feature_levels import set_level
 from support.node.kv import KvNode, rule
+from support.node.local_consensus import written
 from support.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.core.attention import engine

@@ -4,8 +4,8 @@ import base64
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
 from support.node.attention import attention_items, attention_paths, edit_mount
+from support.node.core_node import CoreNode
 from support.node.engines import rotation_node
 from support.node.leases import issue_lease, lease_node
 

@@ -7,9 +7,9 @@ from contextlib import nullcontext
 from typing import Any, NoReturn
 
 import pytest
-from support.audit_lines import entry_of
 from support.client_certificates import Authority
-from support.core_node import CoreNode, RecordingAuditDevice, request_id
+from support.node.audit_lines import entry_of
+from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.other_engines import NotesEngine
 from support.virtual_time import virtual
 

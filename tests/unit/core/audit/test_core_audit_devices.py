@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.audit_devices.file import FileDevice
 from holdfast.cluster.runtime import Runtime

@@ -12,9 +12,9 @@ from unittest import mock
 
 import msgspec
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.local_consensus import Fault
 from support.node.audit_search import audited_node, rule
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.local_consensus import Fault
 from support.node.workers import node_with_workers
 
 from holdfast.core.audit import AuditBroker, AuditEntry

@@ -1,8 +1,8 @@
 """The audit guarantees hold for a request that is evaluated more than once."""
 
 import pytest
-from support.approvers import People, control_group, people, rule
-from support.core_node import RecordingAuditDevice
+from support.node.approvers import People, control_group, people, rule
+from support.node.core_node import RecordingAuditDevice
 
 from holdfast.cluster.raft.consensus import Conflicted
 from holdfast.core.audit import AuditBroker

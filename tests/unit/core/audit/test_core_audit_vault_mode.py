@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.feature_levels import set_level
 from support.node.audit_search import AuditedNode, scan_inline
+from support.node.feature_levels import set_level
 
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
 from support.node.audit_search import AuditedNode, audited_node, rule, scan_inline
+from support.node.core_node import CoreNode
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.core.audit_search import node as node_search
 from holdfast.core.audit_search.messages import Query, Result, ScanJob

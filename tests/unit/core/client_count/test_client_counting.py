@@ -6,9 +6,9 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from support.client_count import CountingNode
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.client_count import CountingNode
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.workers import node_with_workers
 
 from holdfast.core.client_count import collector, export, store

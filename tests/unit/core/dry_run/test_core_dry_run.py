@@ -13,8 +13,8 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-from support import declared
-from support.core_node import CoreNode, RecordingAuditDevice
+from support.node import declared
+from support.node.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.dry_run.handler_effects import EXAMPLES_MAX

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.core import tokens

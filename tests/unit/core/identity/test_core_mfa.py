@@ -4,8 +4,8 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from support.core_node import CoreNode, request_id, run_due_work
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode, request_id, run_due_work
+from support.node.feature_levels import set_level
 
 from holdfast.core.identity.mfa.factors import WAIT_S
 from holdfast.core.identity.mfa.logins import KEPT_S

@@ -8,7 +8,7 @@ from typing import Any
 
 import jwt
 import pytest
-from support.core_node import CoreNode, run_due_work
+from support.node.core_node import CoreNode, run_due_work
 
 from holdfast.core.identity.oidc import claims
 from holdfast.core.identity.oidc.provider import CODE_S

@@ -3,8 +3,8 @@
 import json
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core.plugin import FeatureLevel
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import jwt
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.node.audit_search import rule
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core.request import Response
 from holdfast.proto.errors import (

@@ -4,8 +4,8 @@ import json
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.leader_and_follower import Pair
+from support.node.core_node import CoreNode
+from support.node.leader_and_follower import Pair
 
 from holdfast.cluster.raft.consensus import Member
 

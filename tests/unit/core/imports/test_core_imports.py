@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice, run_due_work
+from support.node.core_node import CoreNode, RecordingAuditDevice, run_due_work
 from support.node.engines import engine_node, restart_node
 from support.node.leases import issue_lease, live_credentials
-from support.stored_state import findings
+from support.node.stored_state import findings
 
 from holdfast.cluster.drill import DRILL_KEY
 from holdfast.cluster.runtime import Runtime

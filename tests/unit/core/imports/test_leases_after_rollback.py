@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node
 from support.node.leases import issue_lease, live_credentials
 from unit.core.imports.test_core_imports import DIGEST, EVERYTHING, ExternalLeaseEngine, empty

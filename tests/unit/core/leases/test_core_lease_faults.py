@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.leases import count_lease_records, issue_lease, lease_node, live_credentials
 
 from holdfast.cluster.leader_loop import LeaderLoop

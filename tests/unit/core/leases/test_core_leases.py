@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.leases import count_lease_records, issue_lease, lease_node, live_credentials, revoked_credentials
 
 from holdfast.core.leases import ended_tokens

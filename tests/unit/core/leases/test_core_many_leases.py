@@ -13,10 +13,10 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
 from support.node.engines import database_node
 from support.node.leases import count_lease_records, issue_lease, lease_node
+from support.node.local_consensus import LocalConsensus
 from support.samples.database import FakeDriver
 
 from holdfast.common import json_codec

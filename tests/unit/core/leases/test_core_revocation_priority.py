@@ -4,8 +4,8 @@ from itertools import pairwise
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.leases import count_lease_records, issue_lease, lease_node, live_credentials
 from support.virtual_time import virtual
 

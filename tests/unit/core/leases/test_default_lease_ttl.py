@@ -1,6 +1,6 @@
 """The node's `default_lease_ttl` applies wherever the request, the role and the mount set no TTL."""
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.plugin import HandlerContext, NewLease, Operation, OperationSpec, PathSpec, Response, StorageView

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, run_due_work
+from support.node.core_node import CoreNode, run_due_work
 from support.node.engines import database_node, mounted_node
 from support.node.leases import count_lease_records
 from support.samples.database import FakeDriver

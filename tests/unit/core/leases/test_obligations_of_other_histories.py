@@ -4,8 +4,8 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.failover import Failover
 from support.node.attention import attention_items
+from support.node.failover import Failover
 from support.node.jobs import LeaderJobs
 from support.node.obligations import OBLIGATIONS, work_for
 from support.restored_sites import read, repair, restore, run_with_plugins, save

@@ -1,7 +1,7 @@
 """The accounts that may remain at a connection's previous server are listed until an operator dismisses them."""
 
 import pytest
-from support.core_node import run_due_work
+from support.node.core_node import run_due_work
 from support.node.engines import database_node, mounted_node, restart_node
 from support.samples.database import FakeDriver
 from support.samples.kubernetes import FakeCluster

@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.leases import count_lease_records, issue_lease, lease_node
 
 from holdfast.core.imports.state import STATE_PATH, Phase, import_state

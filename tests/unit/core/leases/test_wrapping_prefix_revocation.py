@@ -1,8 +1,8 @@
 """A revocation by prefix ends the wrapping tokens that requests under the prefix returned."""
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.feature_level import FeatureLevel

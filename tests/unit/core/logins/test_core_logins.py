@@ -6,7 +6,7 @@ import threading
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id, run_due_work
+from support.node.core_node import CoreNode, request_id, run_due_work
 
 from holdfast.auth.common import passwords
 from holdfast.core.background.worker_pool import WorkerPool

@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.failover import Failover
+from support.node.core_node import CoreNode
+from support.node.failover import Failover
 
 from holdfast.core.merge import planning
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound

@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
-from support.failover import Failover
+from support.node.core_node import CoreNode
+from support.node.failover import Failover
 from support.samples.database import FakeDriver
 
 from holdfast.core.plugin.walking import scan_tree

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.failover import Failover
+from support.node.failover import Failover
 from support.samples.database import FakeDriver
 from support.samples.gcp import credentials
 

@@ -12,7 +12,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 from msgspec import UNSET
-from support.failover import Failover
+from support.node.failover import Failover
 from support.restored_sites import REPAIR, read, restore, run_with_plugins, save
 from support.simulated_sites import Site
 

@@ -1,7 +1,7 @@
 """An adopted FPE key keeps the history of its templates."""
 
 import pytest
-from support.failover import Failover
+from support.node.failover import Failover
 from support.restored_sites import REPAIR, read, restore, run_with_plugins, save
 from support.simulated_sites import Site
 

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, run_due_work
+from support.node.core_node import CoreNode, run_due_work
 
 from holdfast.core.background import garbage_collection, housekeeping
 from holdfast.core.mounts.scope import LOCAL_NAMESPACES, ROOT

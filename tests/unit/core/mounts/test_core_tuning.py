@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.feature_levels import set_level
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin.conformance.leasing import LeaseEngine

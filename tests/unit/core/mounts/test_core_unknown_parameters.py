@@ -1,7 +1,7 @@
 """Unknown parameters from Vault's clients are ignored with a warning."""
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.request import Response
 from holdfast.proto.errors import InvalidArgument

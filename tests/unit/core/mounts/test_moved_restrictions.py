@@ -4,7 +4,7 @@ from contextlib import suppress
 from itertools import product
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.leases import issue_lease, lease_node
 
 from holdfast.cluster.runtime import Runtime

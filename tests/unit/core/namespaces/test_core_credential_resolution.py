@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import pytest
-from support.approvers import People, control_group, people, rule
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.gateway import vault_json_response
+from support.node.approvers import People, control_group, people, rule
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.gateway import vault_json_response
 from support.node.jobs import LeaderJobs
 
 from holdfast.cluster.runtime import Runtime

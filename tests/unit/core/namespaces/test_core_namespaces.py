@@ -7,7 +7,7 @@ import secrets
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice, request_id, run_due_work
+from support.node.core_node import CoreNode, RecordingAuditDevice, request_id, run_due_work
 from support.node.leases import count_lease_records, lease_node
 
 from holdfast.core.audit import AuditBroker

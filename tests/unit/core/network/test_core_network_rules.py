@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
+from support.node.core_node import CoreNode, RecordingAuditDevice
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Sequence
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import database_node, rotation_node
 from support.samples.database import FakeDriver
 

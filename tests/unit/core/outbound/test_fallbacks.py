@@ -6,8 +6,8 @@ from datetime import UTC, datetime
 import pytest
 from structlog.testing import capture_logs
 from support.client_certificates import Authority
-from support.core_node import CoreNode
 from support.node.attention import attention_paths
+from support.node.core_node import CoreNode
 
 from holdfast.auth.cert import CertMethod
 from holdfast.core.outbound.caller import calling_for

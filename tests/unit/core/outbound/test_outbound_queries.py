@@ -12,7 +12,7 @@ from unittest import mock
 
 import pytest
 from support.connect_proxy import connect_proxy
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.common import http

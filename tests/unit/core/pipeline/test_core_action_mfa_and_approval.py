@@ -3,10 +3,10 @@
 from typing import Any
 
 import pytest
-from support.approvers import People, control_group, people, rule
-from support.core_node import CoreNode, request_id
-from support.lagging import lag_behind
-from support.local_consensus import LocalConsensus
+from support.node.approvers import People, control_group, people, rule
+from support.node.core_node import CoreNode, request_id
+from support.node.lagging import lag_behind
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.mounts.router import Paths, SystemMount

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice, request_id
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.audit import AuditBroker

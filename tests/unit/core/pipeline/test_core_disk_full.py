@@ -1,7 +1,7 @@
 """Nearly full disks block new data in secrets engines, but no other requests."""
 
 import pytest
-from support.core_node import CoreNode, request_id
+from support.node.core_node import CoreNode, request_id
 
 from holdfast.proto.errors import NoSpace
 

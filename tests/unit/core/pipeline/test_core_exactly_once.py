@@ -5,9 +5,9 @@ import secrets
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id
-from support.lagging import lag_behind
-from support.local_consensus import Fault
+from support.node.core_node import CoreNode, request_id
+from support.node.lagging import lag_behind
+from support.node.local_consensus import Fault
 from support.suspension import Suspension
 
 from holdfast.core.background.suspension import DRAIN_S, STOOD_S_MIN, SuspensionDetector

@@ -4,8 +4,8 @@ import asyncio
 import secrets
 
 import pytest
-from support.core_node import CoreNode, request_id
-from support.local_consensus import Fault, LocalConsensus
+from support.node.core_node import CoreNode, request_id
+from support.node.local_consensus import Fault, LocalConsensus
 
 from holdfast.cluster.raft.consensus import Outcome, Role
 from holdfast.core.pipeline.idempotency import PROPOSE_AGE_MS_MAX

@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode, RecordingAuditDevice, request_id
-from support.leader_and_follower import Pair
-from support.local_consensus import Fault
+from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
+from support.node.leader_and_follower import Pair
+from support.node.local_consensus import Fault
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied, Role

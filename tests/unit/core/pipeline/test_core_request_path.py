@@ -5,8 +5,8 @@ import secrets
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.local_consensus import Fault, LocalConsensus
+from support.node.core_node import CoreNode
+from support.node.local_consensus import Fault, LocalConsensus
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role

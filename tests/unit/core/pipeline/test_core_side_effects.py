@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from structlog.testing import capture_logs
 from support.accounts import AccountsEngine, Outside
-from support.core_node import CoreNode, request_id
+from support.node.core_node import CoreNode, request_id
 from support.node.leases import count_lease_records, issue_lease, lease_node
 from support.virtual_time import virtual
 

@@ -5,7 +5,7 @@ import itertools
 from pathlib import Path
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.pytest_plugins.prerequisites import ROOT
 

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from support.approvers import SECRET, control_group, people, rule
+from support.node.approvers import SECRET, control_group, people, rule
 
 from holdfast.core.policy.acl import AccessRequest, Acl, Reason
 from holdfast.core.policy.rules import read

@@ -7,8 +7,8 @@ from itertools import pairwise, product
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.pki import pki
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome

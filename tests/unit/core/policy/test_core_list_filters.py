@@ -7,12 +7,12 @@ import itertools
 from typing import Any
 
 import pytest
-from support import declared
 from support.azure_in_process import new_vault
-from support.feature_levels import set_level
+from support.node import declared
 from support.node.attention import attention_paths
+from support.node.feature_levels import set_level
 from support.node.kv import KvNode, list_rule, rule
-from support.subscriptions import event_node
+from support.node.subscriptions import event_node
 from support.work_meter import WorkMeter
 
 from holdfast.core.pipeline.filtered_lists import filter_response

@@ -8,8 +8,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT

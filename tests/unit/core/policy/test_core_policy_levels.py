@@ -1,7 +1,7 @@
 """At each feature level, `sys/policy-validate` predicts whether a policy can be written."""
 
 import pytest
-from support.feature_levels import set_level
+from support.node.feature_levels import set_level
 from support.node.kv import KvNode
 
 from holdfast.core.plugin import FeatureLevel

@@ -1,7 +1,7 @@
 """Constraints of a rule that deny a request, and policies that are not stored."""
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied
 

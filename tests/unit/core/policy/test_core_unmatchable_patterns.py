@@ -3,8 +3,8 @@
 import re
 
 import pytest
-from support.core_node import CoreNode
-from support.stored_state import findings
+from support.node.core_node import CoreNode
+from support.node.stored_state import findings
 
 from holdfast.common import insecure
 from holdfast.proto.errors import InvalidArgument, PermissionDenied

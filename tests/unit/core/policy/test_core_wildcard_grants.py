@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import pytest
-from support import declared
-from support.core_node import CoreNode
+from support.node import declared
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.router import MatchedPath
 from holdfast.core.plugin import Operation

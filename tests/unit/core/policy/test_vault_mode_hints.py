@@ -1,8 +1,8 @@
 """A denial says so if Vault mode would lift it."""
 
 import pytest
-from support.core_node import CoreNode
 from support.node.audit_search import rule
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import PermissionDenied
 

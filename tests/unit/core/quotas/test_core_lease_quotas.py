@@ -4,9 +4,9 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.local_consensus import Fault
+from support.node.core_node import CoreNode
 from support.node.leases import issue_lease, lease_node, live_credentials
+from support.node.local_consensus import Fault
 from support.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 from support.client_certificates import Authority
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.auth.cert import CertMethod
 from holdfast.auth.jwt import JwtMethod

@@ -6,8 +6,8 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
-from support.audit_lines import entry_of
-from support.core_node import CoreNode
+from support.node.audit_lines import entry_of
+from support.node.core_node import CoreNode
 from support.other_engines import NotesEngine
 
 from holdfast.core.audit import AuditBroker

@@ -7,9 +7,9 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
-from support.audit_lines import entry_of
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.read_front import without_caches
+from support.node.audit_lines import entry_of
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.read_front import without_caches
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Response, StoredJson

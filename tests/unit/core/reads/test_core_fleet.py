@@ -4,9 +4,9 @@ from typing import Any
 from unittest.mock import patch
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.read_front import without_caches
 from support.other_engines import DoorMethod
-from support.read_front import without_caches
 
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.core.audit import AuditBroker

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES
 from holdfast.core.request import Response

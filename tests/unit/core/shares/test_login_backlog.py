@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.shares import backlog

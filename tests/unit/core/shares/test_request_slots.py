@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.pipeline.slots import WAITING_DATA_BYTES_MAX

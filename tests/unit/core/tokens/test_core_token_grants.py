@@ -4,7 +4,7 @@ import asyncio
 from typing import Any, NamedTuple
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.proto.errors import InvalidArgument, PermissionDenied

@@ -6,9 +6,9 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode, request_id
-from support.feature_levels import set_level
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode, request_id
+from support.node.feature_levels import set_level
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.plugin.helpers.times import LONGEST_TTL_S

@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode, request_id
-from support.feature_levels import set_level
-from support.local_consensus import Fault
+from support.node.core_node import CoreNode, request_id
+from support.node.feature_levels import set_level
+from support.node.local_consensus import Fault
 from support.node.workers import node_with_workers
 
 from holdfast.core.leases import token_prefix_revocation, token_prefix_scan

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.tokens import store
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, PermissionDenied

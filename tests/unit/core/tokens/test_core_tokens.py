@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core import tokens
 from holdfast.core.mounts.scope import ROOT

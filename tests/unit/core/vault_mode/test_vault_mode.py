@@ -1,8 +1,8 @@
 """The setting under which Holdfast follows Vault where its own defaults differ."""
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.storage.feature_level import FeatureLevel

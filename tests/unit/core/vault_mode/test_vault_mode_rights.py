@@ -5,9 +5,9 @@ import random
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.node.audit_search import AuditedNode, audited_node, rule
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core.plugin import Operation
 from holdfast.core.policy.acl import AccessRequest, Acl

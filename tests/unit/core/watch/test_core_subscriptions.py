@@ -8,7 +8,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.subscriptions import SUBSCRIBE, EventNode, Interrupted, event_node, grant, next_event
+from support.node.subscriptions import SUBSCRIBE, EventNode, Interrupted, event_node, grant, next_event
 
 from holdfast.core.reads.subscription_authorization import EventGuard
 from holdfast.core.watch import Watch, publisher

@@ -10,8 +10,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.watches import new_watches
+from support.node.core_node import CoreNode
+from support.node.watches import new_watches
 
 from holdfast.core.request import Request
 from holdfast.core.watch import Access, Heartbeat, Watch

@@ -10,10 +10,10 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.lagging import lag_behind
-from support.local_consensus import LocalConsensus
-from support.watches import new_watches
+from support.node.core_node import CoreNode
+from support.node.lagging import lag_behind
+from support.node.local_consensus import LocalConsensus
+from support.node.watches import new_watches
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.request import Response

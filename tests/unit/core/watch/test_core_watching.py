@@ -9,8 +9,8 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.watches import new_watches
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.watches import new_watches
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime

@@ -4,9 +4,9 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
 from support.node.leases import lease_node, live_credentials
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.request import Response

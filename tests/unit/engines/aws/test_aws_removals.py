@@ -5,9 +5,9 @@ from collections.abc import Iterator
 import pytest
 from support.aws_cloud import AwsCloud, aws_cloud
 from support.aws_cloud.iam import ATTACHMENTS
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
+from support.node.feature_levels import set_level
 from support.node.obligations import listed_objects, work_for
 
 from holdfast.engines.aws import AwsEngine

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 from botocore.exceptions import ClientError
 from support.aws_cloud import AwsCloud, aws_cloud
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
+from support.node.feature_levels import set_level
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.aws import AwsEngine, client

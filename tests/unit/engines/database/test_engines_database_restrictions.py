@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import database_node, mounted_node
 from support.samples.database import FakeDriver
 from support.samples.rabbitmq import FakeBroker

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.google_cloud import GoogleCloud, google_cloud
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
+from support.node.feature_levels import set_level
 from support.samples.gcp import BINDINGS, ENGINE
 
 from holdfast.engines.gcp import GcpEngine

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.common.json_codec import DATA_BYTES_MAX
 from holdfast.proto.errors import Conflict, InvalidArgument, NotFound, Unimplemented

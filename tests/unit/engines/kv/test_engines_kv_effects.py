@@ -4,7 +4,7 @@ import json
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import rotation_node
 
 from holdfast.proto.errors import PermissionDenied

@@ -1,7 +1,7 @@
 """Bulk import of KV secrets in one request."""
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import Conflict, HoldfastError, InvalidArgument, NotFound, PermissionDenied
 

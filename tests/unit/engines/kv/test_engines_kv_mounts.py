@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.engines.kv.versions import arn_suffix
 from holdfast.proto.errors import InvalidArgument, NotFound, PermissionDenied, Unimplemented

@@ -8,7 +8,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.core_node import run_due_work
+from support.node.core_node import run_due_work
 from support.node.kv import KvNode, rule
 
 from holdfast.engines.kv.restore import erasures

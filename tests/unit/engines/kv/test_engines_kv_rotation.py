@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import read_app_secret, rotation_node
 
 from holdfast.core.plugin.side_effects import Deadline

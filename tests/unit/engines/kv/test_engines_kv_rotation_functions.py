@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.engines import engine_node, rotation_node
 
 from holdfast.core.background import periodic

@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-from support.core_node import request_id
+from support.node.core_node import request_id
 from support.node.kv import ALL, KvNode, rule
 
 from holdfast.cluster.runtime import Runtime

@@ -4,8 +4,8 @@ import json
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.declared import Recorder
+from support.node.core_node import CoreNode
+from support.node.declared import Recorder
 from support.node.engines import read_app_secret
 from support.node.jobs import LeaderJobs
 

@@ -4,7 +4,7 @@ import base64
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.kv import KvEngine

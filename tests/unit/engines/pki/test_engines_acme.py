@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key
 from support.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
-from support.client_count import CountingNode
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.client_count import CountingNode
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.pki import crl, pki, work
 
 from holdfast.engines.pki.acme import challenges

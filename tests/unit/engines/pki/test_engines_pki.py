@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.pki import WEB, crl, issued, parsed, pki, work
 from support.samples.pki import request
 

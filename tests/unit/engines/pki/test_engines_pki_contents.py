@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.pki import WEB, crl, issued, parsed, pki
 
 from holdfast.common import insecure

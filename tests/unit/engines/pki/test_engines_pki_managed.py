@@ -5,7 +5,7 @@ from typing import Any
 import msgspec
 import pytest
 from cryptography import x509
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.pki import WEB, pki, work
 
 from holdfast.engines.pki.managed import store

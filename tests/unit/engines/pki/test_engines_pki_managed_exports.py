@@ -1,7 +1,7 @@
 """Making a version of a managed certificate non-exportable."""
 
 import pytest
-from support.feature_levels import set_level
+from support.node.feature_levels import set_level
 from support.node.pki import pki, work
 
 from holdfast.core.plugin import FeatureLevel

@@ -7,7 +7,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.pki import parsed, pki
 
 from holdfast.engines.pki import keys, x509_builder

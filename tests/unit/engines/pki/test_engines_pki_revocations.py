@@ -8,8 +8,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.ocsp import OCSPCertStatus
 from support.ca_histories.material import DAY_S, Party, name_of
 from support.ca_histories.verifiers import REVOKED, VALID, query_ocsp, verify
-from support.feature_levels import set_level
 from support.node.attention import edit_mount
+from support.node.feature_levels import set_level
 from support.node.pki import crl, crl_number, empty_pki, import_ca, issued, pki, run_periodic_work
 
 from holdfast.core.plugin import FeatureLevel

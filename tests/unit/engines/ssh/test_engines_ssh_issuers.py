@@ -2,8 +2,8 @@
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.ssh import SshEngine

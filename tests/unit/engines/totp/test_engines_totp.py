@@ -5,7 +5,7 @@ import base64
 import struct
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.samples.totp import KEY, URL
 
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.transform import TransformEngine, tokens

@@ -4,8 +4,8 @@ from string import digits
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
 from support.node.attention import attention_items, edit_mount
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 
 from holdfast.core.plugin.records import save

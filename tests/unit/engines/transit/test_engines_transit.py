@@ -8,9 +8,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
-from support.core_node import CoreNode
-from support.declared import Recorder, product
-from support.transit import exported_as, imported, wrapped
+from support.node.core_node import CoreNode
+from support.node.declared import Recorder, product
+from support.node.transit import exported_as, imported, wrapped
 
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.core.plugin.helpers.batches import ITEMS_MAX

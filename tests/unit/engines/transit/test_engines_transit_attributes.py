@@ -5,7 +5,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.background.periodic import PeriodicWork
 from holdfast.engines.transit import TransitEngine, store

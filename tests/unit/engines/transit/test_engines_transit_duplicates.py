@@ -4,10 +4,10 @@ import re
 from unittest import mock
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.node.attention import attention_items, edit_mount
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
+from support.node.feature_levels import set_level
 from support.pytest_plugins.cheap_secrets import keys_made_before
 
 from holdfast.common.number_ranges import format_ranges

@@ -5,10 +5,10 @@ import json
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.feature_levels import set_level
-from support.gateway import vault_json_response
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
+from support.node.feature_levels import set_level
+from support.node.gateway import vault_json_response
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.transit import TransitEngine

@@ -1,7 +1,7 @@
 """The cost of using a key does not grow with its versions."""
 
 import msgspec
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.keyring import Key

@@ -7,7 +7,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.plugin import FeatureLevel
 from holdfast.engines.transit import TransitEngine

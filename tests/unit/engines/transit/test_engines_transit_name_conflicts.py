@@ -2,8 +2,8 @@
 
 import pytest
 from support.azure_in_process import Azure
-from support.core_node import CoreNode
 from support.node.attention import attention_items, edit_mount
+from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 
 from holdfast.engines.transit import TransitEngine

@@ -8,8 +8,8 @@ import json
 from typing import Any
 
 import pytest
-from support.core_node import CoreNode
-from support.gateway import vault_json_response
+from support.node.core_node import CoreNode
+from support.node.gateway import vault_json_response
 from support.vault_transit import GOLDEN, answers
 
 from holdfast.engines.transit import TransitEngine

@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
-from support.transit import exported_as, imported
+from support.node.core_node import CoreNode
+from support.node.transit import exported_as, imported
 from support.vault_transit import GOLDEN, KEYS, TEXT, uses
 
 from holdfast.engines.transit import TransitEngine

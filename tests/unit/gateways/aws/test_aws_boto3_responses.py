@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 from support.boto3_in_process import boto3_client
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 
 async def client(node: CoreNode | None = None) -> Any:

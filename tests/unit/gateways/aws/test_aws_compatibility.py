@@ -12,7 +12,7 @@ import moto
 import pytest
 from botocore.exceptions import ClientError
 from support.boto3_in_process import boto3_client
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.router import Paths, SystemMount
 from holdfast.core.plugin import Operation, OperationSpec, PathSpec

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 from support.clusters import primary_and_secondary
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.virtual_time import virtual
 
 from holdfast.core.pipeline.role import has_shared_key

@@ -11,8 +11,8 @@ from botocore import xform_name
 from botocore.exceptions import ClientError
 from support.boto3_in_process import boto3_client
 from support.cloud_read_back import NO_EFFECT, REJECTED, documented_exceptions, value_at, with_value
-from support.core_node import CoreNode
-from support.feature_levels import set_level
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 
 from holdfast.core.request import Request, Response
 from holdfast.engines.transit import TransitEngine

@@ -9,7 +9,7 @@ import pytest
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.common.aws_signing import sign_with_token
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX

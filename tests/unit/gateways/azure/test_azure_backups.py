@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from support.azure_in_process import Azure, new_vault
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import InvalidArgument
 from holdfast.storage.keyring import Keyring

@@ -7,8 +7,8 @@ from urllib.parse import quote
 
 import pytest
 from support.azure_in_process import new_vault
-from support.core_node import CoreNode
-from support.gateway import Meter
+from support.node.core_node import CoreNode
+from support.node.gateway import Meter
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response

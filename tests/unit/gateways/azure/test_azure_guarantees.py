@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 from support.azure_in_process import Azure, new_vault
-from support.core_node import CoreNode
-from support.feature_levels import set_level
 from support.node.attention import attention_items, edit_mount
+from support.node.core_node import CoreNode
+from support.node.feature_levels import set_level
 from support.node.jobs import LeaderJobs
 from support.vault_guarantees.objects import CREATE, DAYS, MOUNTS, SETTINGS, configure, unreadable
 

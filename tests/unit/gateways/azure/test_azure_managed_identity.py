@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 from support.azure_in_process import Azure
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.leader_and_follower import Pair
 from support.managed_identity import LIFETIME_S, SUBJECT, TENANT, Issuer
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.leader_and_follower import Pair
 
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.cluster.runtime import Runtime

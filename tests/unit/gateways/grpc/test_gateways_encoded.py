@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 from typing import Any
 
-from support.gateway import served
+from support.node.gateway import served
 
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.grpc.frames import Encoded

@@ -12,7 +12,7 @@ import grpc
 import pytest
 from google.rpc import error_details_pb2, status_pb2
 from grpc_reflection.v1alpha import reflection_pb2
-from support.gateway import Served, served
+from support.node.gateway import Served, served
 
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.limits import RECEIVED_BYTES_MAX

@@ -6,7 +6,7 @@ from pathlib import Path
 import grpc
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
-from support.gateway import served
+from support.node.gateway import served
 
 from holdfast.gateways.grpc.health import SERVICE, GrpcHealth
 from holdfast.gateways.grpc.reflection import Reflection

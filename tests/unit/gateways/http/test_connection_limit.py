@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 import pytest
-from support.gateway import served
-from support.http_wire import GOAWAY, HTTP2_START, Frame, echo, request_frame
+from support.node.gateway import served
+from support.node.http_wire import GOAWAY, HTTP2_START, Frame, echo, request_frame
 
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.http import connection, exchange

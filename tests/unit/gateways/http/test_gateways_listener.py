@@ -8,7 +8,7 @@ import struct
 from pathlib import Path
 
 from structlog.testing import capture_logs
-from support.gateway import Served, served
+from support.node.gateway import Served, served
 
 from holdfast.gateways.common.call import Call
 from holdfast.gateways.common.limits import METADATA_BYTES_MAX, RECEIVED_BYTES_MAX

@@ -4,7 +4,7 @@ import asyncio
 import re
 
 import pytest
-from support.http_wire import connect
+from support.node.http_wire import connect
 
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.gateways.http.connection import HEAD_TIMEOUT_S

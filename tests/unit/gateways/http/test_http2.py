@@ -10,8 +10,8 @@ import pytest
 from google.protobuf.empty_pb2 import Empty
 from hypothesis import given
 from hypothesis import strategies as st
-from support.gateway import Meter
-from support.http_wire import (
+from support.node.gateway import Meter
+from support.node.http_wire import (
     CONTINUATION,
     DATA,
     END_HEADERS,

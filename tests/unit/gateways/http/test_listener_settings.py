@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 from support.client_certificates import Authority, CertificateWithKey
-from support.gateway import Meter
-from support.http_wire import connect, echo
+from support.node.gateway import Meter
+from support.node.http_wire import connect, echo
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.request import Request, Response

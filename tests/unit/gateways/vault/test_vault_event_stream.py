@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.subscriptions import WAIT_S, event_node, grant, next_event
+from support.node.subscriptions import WAIT_S, event_node, grant, next_event
 
 from holdfast.core.mounts.resolved_route import ResolvedRoute
 from holdfast.core.request import Operation

@@ -5,8 +5,8 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.core_node import CoreNode
-from support.gateway import Meter, vault_json_response, vault_raw_response
+from support.node.core_node import CoreNode
+from support.node.gateway import Meter, vault_json_response, vault_raw_response
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.common.json_codec import loads, parse_object

@@ -6,8 +6,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.core_node import CoreNode, RecordingAuditDevice
-from support.gateway import vault_raw_response
+from support.node.core_node import CoreNode, RecordingAuditDevice
+from support.node.gateway import vault_raw_response
 
 from holdfast.core.audit import AuditBroker
 from holdfast.proto.errors import Cancelled, NoLeader

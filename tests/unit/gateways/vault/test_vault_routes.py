@@ -10,9 +10,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.core_node import CoreNode
-from support.gateway import vault_json_response
-from support.leader_and_follower import Pair
+from support.node.core_node import CoreNode
+from support.node.gateway import vault_json_response
+from support.node.leader_and_follower import Pair
 from support.node.workers import node_with_workers
 
 from holdfast.core.mounts.resolved_route import ANY_AUTH_METHOD, Routes

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from hypothesis import given
 from hypothesis import strategies as st
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.cluster.raft.consensus import Member
 from holdfast.core.request import Operation, Request

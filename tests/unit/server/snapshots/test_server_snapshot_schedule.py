@@ -9,7 +9,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import NoSpace

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.server.telemetry import loop_lag
 from holdfast.server.telemetry.loop_lag import LoopLagMonitor

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.gateways.common.health import HealthReport, state_of

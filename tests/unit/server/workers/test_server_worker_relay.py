@@ -4,7 +4,7 @@ import asyncio
 import socket
 
 from structlog.testing import capture_logs
-from support.http_wire import connect
+from support.node.http_wire import connect
 
 from holdfast.gateways.asgi import Receive, Scope, Send
 from holdfast.server.workers.link import Link

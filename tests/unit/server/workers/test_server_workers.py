@@ -10,8 +10,8 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 from structlog.testing import capture_logs
-from support.core_node import request_id
-from support.local_consensus import Fault
+from support.node.core_node import request_id
+from support.node.local_consensus import Fault
 from support.node.workers import NodeWithWorkers, node_with_workers
 from support.virtual_time import virtual
 

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pyrage
 import pytest
-from support.providers import KEY, binding_of, failure_of
+from support.node.providers import KEY, binding_of, failure_of
 
 from holdfast.cluster.seal.providers.age import AGE
 from holdfast.cluster.seal.providers.contract import Binding, Health, Provider, ProviderError

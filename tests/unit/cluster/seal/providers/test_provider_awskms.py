@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from support.providers import KEY, binding_of, failure_of
+from support.node.providers import KEY, binding_of, failure_of
 from support.servers.moto_kms import MotoKms, moto_kms
 from support.servers.moto_server import ENVIRONMENT, REGION
 

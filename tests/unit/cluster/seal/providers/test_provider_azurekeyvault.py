@@ -6,7 +6,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
-from support.providers import binding_of, failure_of
+from support.node.providers import binding_of, failure_of
 
 from holdfast.cluster.seal.providers import azurekeyvault, credentials
 from holdfast.cluster.seal.providers.azurekeyvault import AZUREKEYVAULT

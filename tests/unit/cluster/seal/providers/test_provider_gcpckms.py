@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from support.cloud_kms import CloudKms, cloud_kms
-from support.providers import KEY, ByProcess, binding_of, failure_of
+from support.node.providers import KEY, ByProcess, binding_of, failure_of
 
 from holdfast.cluster.seal.providers import gcpckms
 from holdfast.cluster.seal.providers.contract import Health

@@ -8,9 +8,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 from structlog.testing import capture_logs
-from support.local_consensus import LocalConsensus
-from support.providers import Vaults, entries, eventually, spec
-from support.seal_managers import Clock, initialized, manager_of, stream, unsealed
+from support.node.local_consensus import LocalConsensus
+from support.node.providers import Vaults, entries, eventually, spec
+from support.node.seal_managers import Clock, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health, ProviderError

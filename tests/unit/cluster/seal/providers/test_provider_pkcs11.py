@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pkcs11 as library
 import pytest
-from support.providers import KEY, ByProcess, binding_of, failure_of
+from support.node.providers import KEY, ByProcess, binding_of, failure_of
 from support.servers.softhsm import PIN, SoftHsm, make_softhsm
 
 from holdfast.cluster.seal.providers import pkcs11

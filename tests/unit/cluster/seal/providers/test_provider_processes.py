@@ -9,7 +9,7 @@ import msgspec
 import pyrage
 import pytest
 import uvloop
-from support.providers import KEY, binding_of
+from support.node.providers import KEY, binding_of
 
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
 from holdfast.cluster.seal.providers.credentials import AgeCredentials, AwsKmsCredentials

@@ -6,8 +6,8 @@ import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.providers import KEY, binding_of
-from support.seal_managers import stream
+from support.node.providers import KEY, binding_of
+from support.node.seal_managers import stream
 
 from holdfast.cluster.seal.providers import envelope, records
 from holdfast.cluster.seal.providers.contract import Binding, Health, ProviderError

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
-from support.providers import KEY, binding_of, failure_of
+from support.node.providers import KEY, binding_of, failure_of
 from support.transit_server import TransitServer, transit_server
 
 from holdfast.cluster.seal.providers import transit

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator, Awaitable
 from contextlib import asynccontextmanager
 
 import pytest
-from support.local_consensus import LocalConsensus
-from support.providers import Vaults, entries, spec
-from support.seal_managers import Clock, initialized, manager_of, stream, unsealed
+from support.node.local_consensus import LocalConsensus
+from support.node.providers import Vaults, entries, spec
+from support.node.seal_managers import Clock, initialized, manager_of, stream, unsealed
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers import envelope, records

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.declared import NAMESPACES, Recorder, mounted, product
+from support.node.declared import NAMESPACES, Recorder, mounted, product
 from support.samples import core as core_samples
 from support.samples import engines as samples
 from support.samples.aws import AWS

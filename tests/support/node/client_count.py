@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.client_count.collector import ClientCollector
 

@@ -8,7 +8,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import Any
 
 from support.node.kv import KvNode
-from support.watches import new_watches
+from support.node.watches import new_watches
 
 from holdfast.core.watch import Changed, Resynchronize, Watch
 from holdfast.core.watch.events import Event

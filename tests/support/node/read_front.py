@@ -12,7 +12,7 @@ from unittest import mock
 import h2.config
 import h2.connection
 import h2.events
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.audit import AuditBroker

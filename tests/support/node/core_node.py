@@ -8,9 +8,9 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, Self
 
-from support.audit_lines import entry_of
-from support.local_consensus import LocalConsensus
+from support.node.audit_lines import entry_of
 from support.node.jobs import LeaderJobs
+from support.node.local_consensus import LocalConsensus
 from support.pytest_plugins import modes
 
 from holdfast.auth.approle import ApproleMethod

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.storage.batch import Batch

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.router import SystemMount
 from holdfast.core.plugin.helpers.crypto.totp import Key, from_url, secret_of

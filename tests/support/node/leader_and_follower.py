@@ -4,8 +4,8 @@ import secrets
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from support.core_node import CoreNode
-from support.local_consensus import LocalConsensus
+from support.node.core_node import CoreNode
+from support.node.local_consensus import LocalConsensus
 
 from holdfast.cluster.raft.consensus import Outcome, Role
 from holdfast.core.pipeline.submission import Submission

@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable
 from typing import TypeVar
 
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.proto.errors import Corruption, NoSpace
 from holdfast.storage.home import Files, Reception, digest_of_names

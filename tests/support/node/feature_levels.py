@@ -1,6 +1,6 @@
 """Puts a CoreNode at the feature level of a cluster that still has older nodes."""
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.storage.batch import Batch, Put
 from holdfast.storage.feature_level import SEAL_KEY, FeatureLevel, with_level

@@ -1,6 +1,6 @@
 """Puts a CoreNode into a state that an older release left behind, and reads what `sys/diagnostics` reports."""
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table

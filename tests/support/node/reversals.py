@@ -3,7 +3,7 @@
 import os
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument
 

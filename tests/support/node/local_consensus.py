@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 
 import msgspec
-from support.memory_store import MemoryStore
+from support.node.memory_store import MemoryStore
 
 from holdfast.cluster.raft.admission import check_ranges
 from holdfast.cluster.raft.consensus import (

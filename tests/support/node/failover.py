@@ -5,7 +5,7 @@ from __future__ import annotations
 import secrets
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.auth.aws.engine import AwsMethod

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from support.core_node import CoreNode
+from support.node.core_node import CoreNode
 from support.node.kv import SavedSnapshots
 from support.pytest_plugins.examples import examples
 

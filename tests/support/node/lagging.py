@@ -1,6 +1,6 @@
 """A node that lags behind its cluster's commits, such as a deposed leader or a slow follower."""
 
-from support.local_consensus import LocalConsensus
+from support.node.local_consensus import LocalConsensus
 
 
 def lag_behind(node: LocalConsensus, leader: LocalConsensus) -> None:

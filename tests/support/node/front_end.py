@@ -16,9 +16,9 @@ from unittest import mock
 
 import grpc
 from google.rpc import error_details_pb2, status_pb2
-from support.local_consensus import LocalConsensus
-from support.seal_managers import stream
-from support.watches import new_watches
+from support.node.local_consensus import LocalConsensus
+from support.node.seal_managers import stream
+from support.node.watches import new_watches
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.peer.dialer import DialFailed
