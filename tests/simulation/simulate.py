@@ -13,8 +13,8 @@ from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 
-from support import rebuild_simulation
-from support.sim.runs import EXPECTED, chosen, live, quiet, summary
+from support.virtual import rebuild_simulation
+from support.virtual.sim.runs import EXPECTED, chosen, live, quiet, summary
 
 SEEDS_IN_A_TASK = 10
 REPORT_EVERY_S = 5.0

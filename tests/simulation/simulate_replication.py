@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING
 from mutants.replication_simulation import EXPECTED_VIOLATIONS, SEEDS_MAX, install
 
 if TYPE_CHECKING:
-    from support.replication_sim.runner import Result
+    from support.virtual.replication_sim.runner import Result
 
 SCENARIOS = {
     "faults": "replication_sim.run",

@@ -14,9 +14,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.replication_sim.cluster import Cluster
-from support.simulated_sites import Receiver, Site, run_sites
-from support.work_meter import WorkMeter
+from support.virtual.replication_sim.cluster import Cluster
+from support.virtual.simulated_sites import Receiver, Site, run_sites
+from support.virtual.work_meter import WorkMeter
 
 from holdfast.core.attention import index_builder
 from holdfast.core.leases import expiration_manager

@@ -7,12 +7,12 @@ from datetime import datetime
 from unittest import mock
 
 import pytest
-from support.clock_sim.run import Plan, run_plan, run_seed
-from support.clock_sim.world import DAY_S, ROUND_S, YEAR_S, World, run_world
-from support.credentials_sim.releases import install, released
-from support.replication_sim.cluster import _UNIX_TIME_S, Cluster
-from support.replication_sim.environment import replacements
-from support.simulated_sites import PERFORMANCE, Site, run_sites
+from support.virtual.clock_sim.run import Plan, run_plan, run_seed
+from support.virtual.clock_sim.world import DAY_S, ROUND_S, YEAR_S, World, run_world
+from support.virtual.credentials_sim.releases import install, released
+from support.virtual.replication_sim.cluster import _UNIX_TIME_S, Cluster
+from support.virtual.replication_sim.environment import replacements
+from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.proto.errors import FailedPrecondition, NotFound
 from holdfast.server.clock.agreement import BRIDGE_S, REPORT_VALID_S

@@ -1,10 +1,10 @@
 """Exactly the credentials that Holdfast reports as valid can log in: a fixed sample of `make simulate-credentials`."""
 
 import pytest
-from support.credentials_sim import checks, faults, restores, steps, upgrades
-from support.credentials_sim.releases import released
-from support.credentials_sim.run import run_scenario, run_seed
-from support.credentials_sim.world import World
+from support.virtual.credentials_sim import checks, faults, restores, steps, upgrades
+from support.virtual.credentials_sim.releases import released
+from support.virtual.credentials_sim.run import run_scenario, run_seed
+from support.virtual.credentials_sim.world import World
 
 pytestmark = pytest.mark.slow
 

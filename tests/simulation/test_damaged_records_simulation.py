@@ -9,11 +9,11 @@ from dataclasses import replace
 
 import pytest
 from support.damaging_engine import GARBAGE
-from support.races.run import AREAS, run_case
-from support.races.script import record
-from support.races.world import Place, State, World
-from support.replication_sim.environment import Violation
-from support.simulated_sites import DR, Site, run_sites
+from support.virtual.races.run import AREAS, run_case
+from support.virtual.races.script import record
+from support.virtual.races.world import Place, State, World
+from support.virtual.replication_sim.environment import Violation
+from support.virtual.simulated_sites import DR, Site, run_sites
 
 from holdfast.proto.errors import Fatal, HoldfastError, Inconsistent
 from holdfast.storage.bad_records import BadRecord

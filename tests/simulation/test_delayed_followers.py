@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 import pytest
-from support.delayed_cluster import ROUND_TRIP_S, SYNC_S, DelayedCluster, set_sync_time
-from support.replication_sim.environment import SimulationLoop, Trace, simulated_environment
-from support.simulated_worker import SimulatedWorker
+from support.virtual.delayed_cluster import ROUND_TRIP_S, SYNC_S, DelayedCluster, set_sync_time
+from support.virtual.replication_sim.environment import SimulationLoop, Trace, simulated_environment
+from support.virtual.simulated_worker import SimulatedWorker
 
 from holdfast.core.pipeline.call import Limits
 from holdfast.core.request import Consistency, Operation, Request, RequestId

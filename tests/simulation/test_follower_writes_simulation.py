@@ -1,6 +1,6 @@
 """Followers and workers evaluate writes while they are killed, paused and partitioned.
 
-See `support/follower_writes.py` and `support/worker_faults.py`.
+See `support/virtual/follower_writes.py` and `support/virtual/worker_faults.py`.
 """
 
 import asyncio
@@ -9,10 +9,10 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.delayed_cluster import DelayedCluster
-from support.follower_writes import Simulation
-from support.replication_sim.environment import SimulationLoop, Trace, simulated_environment
-from support.worker_faults import CHANGES, WorkerSimulation
+from support.virtual.delayed_cluster import DelayedCluster
+from support.virtual.follower_writes import Simulation
+from support.virtual.replication_sim.environment import SimulationLoop, Trace, simulated_environment
+from support.virtual.worker_faults import CHANGES, WorkerSimulation
 
 from holdfast.cluster.raft.consensus import Outcome
 from holdfast.core.pipeline.committer import Proposal

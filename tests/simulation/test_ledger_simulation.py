@@ -1,7 +1,7 @@
 """What clients received works after a failover or a restore, exactly if nobody retired it."""
 
 import pytest
-from support.ledger_sim.run import run_seed
+from support.virtual.ledger_sim.run import run_seed
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -3,16 +3,16 @@
 import asyncio
 
 import pytest
-from support.replication_sim.checks import find_lag
-from support.replication_sim.cluster import Cluster
-from support.replication_sim.faults import crash_cluster, isolate_cluster, start_cluster
-from support.replication_sim.mistakes import commands
-from support.replication_sim.mistakes.commands import UNSENT, on_primary, on_secondary
-from support.replication_sim.mistakes.console import Command, Snapshot
-from support.replication_sim.mistakes.scenarios import build_chain, follow, promote, replicate, run
-from support.replication_sim.mistakes.world import MistakesWorld
-from support.replication_sim.operators import FENCE_S
-from support.replication_sim.world import api_path
+from support.virtual.replication_sim.checks import find_lag
+from support.virtual.replication_sim.cluster import Cluster
+from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster, start_cluster
+from support.virtual.replication_sim.mistakes import commands
+from support.virtual.replication_sim.mistakes.commands import UNSENT, on_primary, on_secondary
+from support.virtual.replication_sim.mistakes.console import Command, Snapshot
+from support.virtual.replication_sim.mistakes.scenarios import build_chain, follow, promote, replicate, run
+from support.virtual.replication_sim.mistakes.world import MistakesWorld
+from support.virtual.replication_sim.operators import FENCE_S
+from support.virtual.replication_sim.world import api_path
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal.rotation import key_term

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from mutants.replication_simulation import mutate
 from mutants.reverted_fixes import REVERTED_FIXES
-from support.replication_sim.mistakes.run import HANDOVER_EVERY, run_seed
+from support.virtual.replication_sim.mistakes.run import HANDOVER_EVERY, run_seed
 
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.races.interleaving import Interleaver
-from support.races.run import AREAS, case_of, run_case, run_races, run_seed
-from support.races.script import record
-from support.races.world import Place, World
+from support.virtual.races.interleaving import Interleaver
+from support.virtual.races.run import AREAS, case_of, run_case, run_races, run_seed
+from support.virtual.races.script import record
+from support.virtual.races.world import Place, World
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MountTable
@@ -42,7 +42,7 @@ def test_repeated_external_deletion_has_a_serial_result(seed: int) -> None:
 def test_run_without_an_interruption_is_not_counted_as_compared(monkeypatch: pytest.MonkeyPatch) -> None:
     begin = Interleaver.begin
     monkeypatch.setattr(Interleaver, "begin", lambda interleaver, _pauses: begin(interleaver, {}))
-    monkeypatch.setattr("support.races.run.EXTRA_SUBJECTS_MAX", 0)
+    monkeypatch.setattr("support.virtual.races.run.EXTRA_SUBJECTS_MAX", 0)
     result = run_case("kv", Place.LEADER, 0, partial(run_races, subjects=4))
     assert result.counts["races (leader)"]
     assert not result.counts["compared with serial orders"]
@@ -70,7 +70,7 @@ def test_every_built_in_plugin_has_an_area() -> None:
     factories = {KvEngine, *(factory for area in AREAS.values() for factory in area.engines)}
     covered = {(plugin.kind, plugin.type) for plugin in (Plugin(engine=factory()) for factory in factories)}
     missing = {(plugin.kind, plugin.type) for plugin in plugins.load(())} - covered
-    assert not missing, "add an area to tests/support/races/plugin_areas.py"
+    assert not missing, "add an area to tests/support/virtual/races/plugin_areas.py"
 
 
 def test_every_system_mount_with_a_handler_has_a_sample() -> None:
@@ -85,7 +85,7 @@ def test_every_system_mount_with_a_handler_has_a_sample() -> None:
         }
         steps = [step for area in AREAS.values() for step in area.script if step.path.startswith(tuple(mounts))]
         mounts -= {router.find(MountTable({}), step.path, Operation(step.operation), ROOT).mount_path for step in steps}
-        assert not mounts, "add a request to tests/support/races/system_areas.py"
+        assert not mounts, "add a request to tests/support/virtual/races/system_areas.py"
 
     assert run_case("settings", Place.LEADER, 0, check).violation == ""
 

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import structlog
-from support.raft_machine import put
-from support.raft_world import World
+from support.virtual.raft_machine import put
+from support.virtual.raft_world import World
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Outcome

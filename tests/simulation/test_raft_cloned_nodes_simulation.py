@@ -7,10 +7,10 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from support.raft_machine import put
-from support.raft_simulation import SMALL
-from support.raft_world import World
-from support.sim import runs as sim_runs
+from support.virtual.raft_machine import put
+from support.virtual.raft_simulation import SMALL
+from support.virtual.raft_world import World
+from support.virtual.sim import runs as sim_runs
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Outcome, Role

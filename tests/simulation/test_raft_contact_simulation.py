@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 
 import pytest
 import structlog
-from support.raft_machine import put
-from support.raft_world import Process, World
-from support.sim import runs as sim_runs
-from support.sim.front import Front
+from support.virtual.raft_machine import put
+from support.virtual.raft_world import Process, World
+from support.virtual.sim import runs as sim_runs
+from support.virtual.sim.front import Front
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.membership import Configuration

@@ -5,9 +5,9 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 import structlog
-from support.raft_machine import put
-from support.raft_simulation import SMALL
-from support.raft_world import World
+from support.virtual.raft_machine import put
+from support.virtual.raft_simulation import SMALL
+from support.virtual.raft_world import World
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Outcome

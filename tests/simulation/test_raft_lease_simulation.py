@@ -12,10 +12,10 @@ from typing import Any
 import msgspec
 import pytest
 import structlog
-from support.raft_machine import put
-from support.raft_simulation import SMALL
-from support.raft_world import CLOCK_SPREAD, Process, Violation, World
-from support.sim import runs as sim_runs
+from support.virtual.raft_machine import put
+from support.virtual.raft_simulation import SMALL
+from support.virtual.raft_world import CLOCK_SPREAD, Process, Violation, World
+from support.virtual.sim import runs as sim_runs
 
 from holdfast.cluster.raft import leader
 from holdfast.cluster.raft.admission import admit

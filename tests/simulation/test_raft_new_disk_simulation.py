@@ -8,8 +8,8 @@ import pytest
 import structlog
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.raft_machine import put
-from support.raft_world import World
+from support.virtual.raft_machine import put
+from support.virtual.raft_world import World
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Outcome, Role

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from support.raft_world import Violation
-from support.rebuild_simulation import EXPECTED, Operator, run_seeds
-from support.sim.runs import quiet
+from support.virtual.raft_world import Violation
+from support.virtual.rebuild_simulation import EXPECTED, Operator, run_seeds
+from support.virtual.sim.runs import quiet
 
 from holdfast.cluster.raft.history_guard import HistoryGuard
 

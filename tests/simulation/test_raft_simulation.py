@@ -12,8 +12,8 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from support.raft_simulation import SimulationRun
-from support.sim import runs as sim_runs
+from support.virtual.raft_simulation import SimulationRun
+from support.virtual.sim import runs as sim_runs
 
 SEEDS = "12"  # `make simulate` runs the first 1,000
 PARTS = 4
@@ -33,8 +33,8 @@ def test_no_seed_breaks_an_invariant(part: int) -> None:
 
 
 TRACE = """
-from support.sim import runs as sim_runs
-from support.raft_simulation import SimulationRun
+from support.virtual.sim import runs as sim_runs
+from support.virtual.raft_simulation import SimulationRun
 sim_runs.quiet()
 story = SimulationRun(7, hashed=True)
 story.play()

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 import pytest
 import structlog
 from support.linearizability import Kind
-from support.raft_simulation import LONG_GRACE_S, SimulationRun
-from support.sim import runs as sim_runs
+from support.virtual.raft_simulation import LONG_GRACE_S, SimulationRun
+from support.virtual.sim import runs as sim_runs
 
 SEEDS = range(4)
 

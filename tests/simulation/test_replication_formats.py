@@ -10,12 +10,12 @@ from typing import Any
 import msgspec
 import pytest
 from support.released import source_path
-from support.replication_sim.checks import find_lag
-from support.replication_sim.faults import crash_cluster, isolate_cluster
-from support.replication_sim.mistakes.commands import on_secondary
-from support.replication_sim.mistakes.scenarios import build_chain, promote, replicate, run
-from support.replication_sim.mistakes.world import MistakesWorld
-from support.replication_sim.network import Network
+from support.virtual.replication_sim.checks import find_lag
+from support.virtual.replication_sim.faults import crash_cluster, isolate_cluster
+from support.virtual.replication_sim.mistakes.commands import on_secondary
+from support.virtual.replication_sim.mistakes.scenarios import build_chain, promote, replicate, run
+from support.virtual.replication_sim.mistakes.world import MistakesWorld
+from support.virtual.replication_sim.network import Network
 
 from holdfast.cluster.replication import records, wire
 from holdfast.cluster.replication.records import Mode

@@ -1,10 +1,10 @@
-"""Two clusters of three nodes replicate plain writes while their leaders change: see `support/replication_story.py`.
+"""Two clusters of three nodes replicate plain writes while their leaders change: see `support/virtual/replication_story.py`.
 Everything else about replication is in `test_replication_simulation.py`, whose clusters have one node."""
 
 import pytest
 import structlog
-from support.replication_story import story
-from support.virtual_time import run_in_virtual_time
+from support.virtual.replication_story import story
+from support.virtual.virtual_time import run_in_virtual_time
 
 
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 103))])

@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.replication_sim import recovery, topology
-from support.replication_sim.run import run_seed, set_up
-from support.replication_sim.runner import simulate
-from support.replication_sim.world import World
+from support.virtual.replication_sim import recovery, topology
+from support.virtual.replication_sim.run import run_seed, set_up
+from support.virtual.replication_sim.runner import simulate
+from support.virtual.replication_sim.world import World
 
 SIMULATE = Path(__file__).with_name("simulate_replication.py")
 

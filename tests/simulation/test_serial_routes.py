@@ -5,9 +5,9 @@ from collections import Counter
 from fnmatch import fnmatch
 
 import pytest
-from support.races.run import AREAS, run_case
-from support.races.script import record
-from support.races.world import Place, World
+from support.virtual.races.run import AREAS, run_case
+from support.virtual.races.script import record
+from support.virtual.races.world import Place, World
 
 from holdfast.core.request import Response
 

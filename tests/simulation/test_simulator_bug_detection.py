@@ -5,11 +5,11 @@ from collections.abc import Callable, Iterator
 import pytest
 import structlog
 from support.node.memory_home import MemoryCopy, MemoryReception
-from support.raft_simulation import run_seed
-from support.sim import runs as sim_runs
-from support.sim.checks import PACE
-from support.sim.front import Front
-from support.sim.machines import ClientMachine
+from support.virtual.raft_simulation import run_seed
+from support.virtual.sim import runs as sim_runs
+from support.virtual.sim.checks import PACE
+from support.virtual.sim.front import Front
+from support.virtual.sim.machines import ClientMachine
 
 from holdfast.cluster.raft import raft as raft_module
 from holdfast.cluster.raft.journal import Journal

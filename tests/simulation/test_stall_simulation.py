@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 from unittest import mock
 
 import pytest
-from support.replication_sim.run import set_up
-from support.replication_sim.runner import simulate
-from support.replication_sim.world import World
-from support.simulated_worker import SimulatedWorker
-from support.stall_simulation import (
+from support.virtual.replication_sim.run import set_up
+from support.virtual.replication_sim.runner import simulate
+from support.virtual.replication_sim.world import World
+from support.virtual.simulated_worker import SimulatedWorker
+from support.virtual.stall_simulation import (
     EXTENTS,
     FAULTS,
     GRACE_S,

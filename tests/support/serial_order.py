@@ -13,12 +13,12 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from unittest import mock
 
-from support.clusters import primary_and_secondary
-from support.clusters.served import ServedCluster
 from support.folder_engine import FolderEngine
 from support.node.core_node import CoreNode
 from support.node.kv import SavedSnapshots
-from support.virtual_time import run_in_virtual_time
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import run_in_virtual_time
 
 from holdfast.core.background.worker_pool import WorkerPool
 from holdfast.engines.kv.sys_paths import kv_mounts

@@ -8,11 +8,11 @@ from itertools import count
 from typing import Any
 
 import pytest
-from support.credentials_sim.environment import Link, real_drivers
-from support.credentials_sim.releases import current
-from support.credentials_sim.servers import INITIAL_PASSWORD, Server, running_servers
-from support.restored_sites import read, repair, reported, restore, run_with_plugins, save
-from support.simulated_sites import DR, PERFORMANCE, Site
+from support.virtual.credentials_sim.environment import Link, real_drivers
+from support.virtual.credentials_sim.releases import current
+from support.virtual.credentials_sim.servers import INITIAL_PASSWORD, Server, running_servers
+from support.virtual.restored_sites import read, repair, reported, restore, run_with_plugins, save
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site
 
 from holdfast.auth.ldap import LdapMethod
 from holdfast.engines.database import DatabaseEngine

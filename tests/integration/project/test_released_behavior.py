@@ -6,11 +6,11 @@ import shutil
 from pathlib import Path
 
 import pytest
-from support.races.steps import delete, read, write
 from support.release_comparison.comparison import Result, compare_releases
 from support.release_comparison.installation import BUILD
 from support.release_comparison.sequences import AREAS, RequestSequence, shorten
 from support.released import LAST_RELEASE, source_path
+from support.virtual.races.steps import delete, read, write
 
 from holdfast.client.upgrade import corrections
 from holdfast.client.upgrade.corrections.declaration import Difference

@@ -7,13 +7,13 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.races.run import AREAS
-from support.races.world import Place
 from support.released import LAST_RELEASE, SUPPORTED_LEVELS
 from support.released.record_codec import describe, name_of
 from support.released.record_comparison import UNKNOWN_TYPE, RecordComparison
 from support.released.record_samples import Records, collect_records
 from support.released.record_types import find_record_types
+from support.virtual.races.run import AREAS
+from support.virtual.races.world import Place
 
 from holdfast.storage.feature_level import FeatureLevel
 

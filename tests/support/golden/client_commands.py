@@ -8,7 +8,7 @@ from typing import Any
 
 from support.golden.base import Commands, ScriptError, options
 from support.golden.promises import Violation
-from support.raft_machine import member, put
+from support.virtual.raft_machine import member, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome

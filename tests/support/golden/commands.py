@@ -12,7 +12,7 @@ from support.golden.facts import fact, record, summary, terms
 from support.golden.link_commands import LinkCommands
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.raft_machine import HISTORY, members, put
+from support.virtual.raft_machine import HISTORY, members, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit

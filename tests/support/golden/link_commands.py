@@ -6,7 +6,7 @@ from typing import Any
 
 from support.golden import trace
 from support.golden.base import Commands, ScriptError, options
-from support.raft_machine import message_of
+from support.virtual.raft_machine import message_of
 
 from holdfast.cluster.raft import messages
 from holdfast.cluster.raft.history import encode_header, split_header

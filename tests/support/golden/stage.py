@@ -17,7 +17,7 @@ from support.golden import trace
 from support.golden.promises import Promises, Violation
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.raft_machine import HISTORY, members, message_of
+from support.virtual.raft_machine import HISTORY, members, message_of
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Role

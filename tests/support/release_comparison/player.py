@@ -14,13 +14,13 @@ from botocore.credentials import Credentials
 from support.histories.dice import ADDRESSES
 from support.histories.observer import SECRETS
 from support.pytest_plugins.modes import SETTING
-from support.races.plugin_areas import _CLIENT
-from support.races.steps import Step, read, write
 from support.release_comparison.fields import flatten
 from support.release_comparison.installation import AZURE_DOMAIN, Installation, Reply
 from support.release_comparison.judge import Outcome, Run
 from support.release_comparison.scripts import AWS, COMMAND, METHODS
 from support.release_comparison.sequences import RequestSequence
+from support.virtual.races.plugin_areas import _CLIENT
+from support.virtual.races.steps import Step, read, write
 
 from holdfast.core.request import RawBody, Response
 

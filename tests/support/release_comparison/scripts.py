@@ -11,7 +11,7 @@ from support.histories.dice import ADDRESSES, DURATIONS, Dice
 from support.histories.history import RULES
 from support.histories.methods import ROLES
 from support.histories.observer import SECRETS
-from support.races.steps import Step, delete, read, write
+from support.virtual.races.steps import Step, delete, read, write
 
 AWS = "AWS"
 COMMAND = "holdfast"

@@ -9,12 +9,12 @@ from dataclasses import dataclass, replace
 from support.differential import read_back
 from support.histories.dice import Dice
 from support.pytest_plugins.modes import SETTING
-from support.races.plugin_areas import PLUGIN_AREAS
-from support.races.steps import Area, Step, write
-from support.races.system_areas import SYSTEM_AREAS
 from support.release_comparison import scripts
 from support.release_comparison.variations import Declarations, to_command, vary
 from support.samples.pki import MANAGED
+from support.virtual.races.plugin_areas import PLUGIN_AREAS
+from support.virtual.races.steps import Area, Step, write
+from support.virtual.races.system_areas import SYSTEM_AREAS
 
 _SAMPLED = {**PLUGIN_AREAS, **SYSTEM_AREAS}
 del _SAMPLED["import"]  # it needs an empty cluster

@@ -1,4 +1,4 @@
-"""Collects the records that the scripts in `support/races`, and the background jobs after them, store."""
+"""Collects the records that the scripts in `support/virtual/races`, and the background jobs after them, store."""
 
 from collections import defaultdict
 from collections.abc import Iterable
@@ -6,9 +6,9 @@ from typing import Any
 from unittest import mock
 
 import msgspec
-from support.races.run import DELAYS_S, run_case
-from support.races.script import record
-from support.races.world import Place, World
+from support.virtual.races.run import DELAYS_S, run_case
+from support.virtual.races.script import record
+from support.virtual.races.world import Place, World
 
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.feature_level import FeatureLevel

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.core.plugin.walking import walk
 from holdfast.proto.errors import Unauthenticated

@@ -2,7 +2,7 @@
 
 import pytest
 from support.fake_server import TOKEN, AfterServing, FakeNode
-from support.suspension import Suspension
+from support.virtual.suspension import Suspension
 
 from holdfast.client import AsyncClient, CachedKv, Client, ClientConfig, errors
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.alarms import LATE_S, Alarms
 

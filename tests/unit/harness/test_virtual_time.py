@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.background.worker_pool import WorkerPool
 

@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator
 
 import msgspec
 import pytest
-from support.key_services import KeyServices, declare, run_declared
-from support.simulated_sites import DR, PERFORMANCE, Site
+from support.virtual.key_services import KeyServices, declare, run_declared
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site
 
 from holdfast.cluster.seal.providers.baselines import BASELINES_KEY
 from holdfast.cluster.seal.providers.catalogue import TYPES

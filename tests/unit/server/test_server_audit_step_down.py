@@ -5,7 +5,7 @@ import json
 from unittest import mock
 
 import pytest
-from support.simulated_sites import Receiver, Site, create_members, run_sites
+from support.virtual.simulated_sites import Receiver, Site, create_members, run_sites
 
 from holdfast.proto.errors import AuditFailed
 from holdfast.server.audit.auditing import STEP_DOWN_EVERY_S

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.clock import ClusterClock
 from holdfast.cluster.peer.calls import Handler

@@ -7,9 +7,9 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.audit.devices import AuditDevices

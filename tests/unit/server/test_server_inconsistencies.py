@@ -5,7 +5,7 @@ import asyncio
 import msgspec
 import pytest
 from support.damaging_engine import GARBAGE, damage
-from support.simulated_sites import PERFORMANCE, Site, run_sites
+from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.network.guard import rules_path

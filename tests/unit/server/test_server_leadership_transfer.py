@@ -4,8 +4,8 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
-from support.founding import new_site
-from support.virtual_time import virtual
+from support.virtual.founding import new_site
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.binary.host.plugin_host import TRANSFER_DRAIN_S, PluginHost
 

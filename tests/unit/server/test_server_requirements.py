@@ -3,7 +3,7 @@
 import sys
 
 import pytest
-from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 
 async def diagnose(site: Site, prefix: str = "", **more) -> list[str]:

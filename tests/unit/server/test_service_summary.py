@@ -8,7 +8,7 @@ from unittest import mock
 import msgspec
 import pytest
 from support.damaging_engine import GARBAGE, find_paths
-from support.simulated_sites import DR, PERFORMANCE, Site, create_members, run_sites
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site, create_members, run_sites
 
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker
 from holdfast.core.audit.table import TABLE_PATH as AUDIT_TABLE

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from support.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.pytest_plugins.prerequisites import ROOT
-from support.races.plugin_areas import PLUGIN_AREAS
+from support.virtual.races.plugin_areas import PLUGIN_AREAS
 
 from holdfast.cluster.seal.providers.credentials import Credentials
 from holdfast.core.plugin.internal.catalog import Plugin

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from support.node.memory_store import MemoryStore
 from support.pytest_plugins.examples import examples
-from support.raft_machine import entries_of, members, noop, put
+from support.virtual.raft_machine import entries_of, members, noop, put
 
 from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.append_entries import accept

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from hypothesis import given
 from hypothesis import strategies as st
 from support.node.memory_store import MemoryStore
-from support.raft_machine import entries_of, members, put
+from support.virtual.raft_machine import entries_of, members, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.entries import Entry

@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 from support.node.memory_store import MemoryStore
-from support.raft_machine import entries_of
+from support.virtual.raft_machine import entries_of
 
 from holdfast.cluster.raft.scrub import verify
 from holdfast.cluster.raft.state_digest import ContentHash

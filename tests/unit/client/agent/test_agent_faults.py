@@ -16,7 +16,7 @@ from unittest import mock
 import pytest
 from support.processes.running import eventually
 from support.processes.signals import signal_to_another_thread
-from support.virtual_agent import without_login
+from support.virtual.virtual_agent import without_login
 
 from holdfast.client.agent import files, program
 from holdfast.client.agent.agent import Agent

@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 from support.processes.running import eventually
-from support.virtual_agent import Cluster, lease, passwords, settle
+from support.virtual.virtual_agent import Cluster, lease, passwords, settle
 
 from holdfast.client.agent.schedule import State
 from holdfast.client.local_errors import LocalError

@@ -12,7 +12,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
-from support.virtual_agent import Cluster, lease, passwords, settle
+from support.virtual.virtual_agent import Cluster, lease, passwords, settle
 
 from holdfast.client.agent.secrets import RETRY_S, Secrets
 from holdfast.client.config import ClientConfig

@@ -13,7 +13,7 @@ from unittest import mock
 import pytest
 from support.processes.running import eventually
 from support.processes.signals import signal_to_another_thread
-from support.virtual_agent import Cluster
+from support.virtual.virtual_agent import Cluster
 
 from holdfast.client import renewal
 from holdfast.client.agent import secrets, watches

@@ -19,7 +19,7 @@ from support.peers import (
     run,
     stranger,
 )
-from support.suspension import Suspension
+from support.virtual.suspension import Suspension
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX
 from holdfast.cluster.peer.history_check import HistoryCheck

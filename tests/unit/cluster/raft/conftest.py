@@ -3,7 +3,7 @@
 import inspect
 
 import pytest
-from support.virtual_time import run_in_virtual_time
+from support.virtual.virtual_time import run_in_virtual_time
 
 
 @pytest.hookimpl(tryfirst=True)

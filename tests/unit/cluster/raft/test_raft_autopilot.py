@@ -4,7 +4,7 @@ import dataclasses
 
 import msgspec
 import pytest
-from support.raft_machine import SingleMachine, member, raises
+from support.virtual.raft_machine import SingleMachine, member, raises
 
 from holdfast.cluster.raft.autopilot import Autopilot, AutopilotConfig, ServerView, validate_config
 from holdfast.cluster.raft.messages import Append, AppendReply, PreVote, PreVoteReply, Vote, VoteReply

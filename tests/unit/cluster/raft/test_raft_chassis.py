@@ -5,7 +5,7 @@ import threading
 
 import pysyncobj.syncobj
 import pytest
-from support.raft_machine import SingleMachine
+from support.virtual.raft_machine import SingleMachine
 
 from holdfast.cluster.raft import chassis
 from holdfast.cluster.raft.chassis import ChassisMismatch

@@ -2,7 +2,7 @@
 
 import msgspec
 import pytest
-from support.raft_machine import entries_of, member, members, noop, put
+from support.virtual.raft_machine import entries_of, member, members, noop, put
 
 from holdfast.cluster.raft import membership, messages
 from holdfast.cluster.raft.consensus import Applied

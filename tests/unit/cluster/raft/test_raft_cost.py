@@ -1,7 +1,7 @@
 """Raft avoids unnecessary messages and ticks without delaying commits or reads."""
 
 import pytest
-from support.raft_machine import SingleMachine, put
+from support.virtual.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 import structlog
-from support.raft_machine import SingleMachine, put
-from support.raft_world import Process, World
-from support.sim import runs as sim_runs
+from support.virtual.raft_machine import SingleMachine, put
+from support.virtual.raft_world import Process, World
+from support.virtual.sim import runs as sim_runs
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied

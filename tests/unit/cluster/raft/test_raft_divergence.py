@@ -2,7 +2,7 @@
 
 import pytest
 from support.node.memory_store import MemoryStore
-from support.raft_machine import SingleMachine, entries_of, put, raises
+from support.virtual.raft_machine import SingleMachine, entries_of, put, raises
 
 from holdfast.cluster.raft.divergence import SAMPLES_KEPT, Comparison, FollowerComparison, StateMark
 from holdfast.cluster.raft.messages import Append, AppendReply

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.exclusive import Exclusion
 from holdfast.proto.errors import Conflict, Overloaded

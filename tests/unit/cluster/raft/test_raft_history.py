@@ -2,7 +2,7 @@
 
 import pytest
 from structlog.testing import capture_logs
-from support.raft_machine import HISTORY, SingleMachine, entries_of, noop, put
+from support.virtual.raft_machine import HISTORY, SingleMachine, entries_of, noop, put
 
 from holdfast.cluster.raft import messages, recovery
 from holdfast.cluster.raft.entries import Entry, Kind, Position, follow

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import msgspec
 import pytest
 from support.node.memory_store import MemoryStore
-from support.raft_machine import SingleMachine, entries_of, members, noop, put
+from support.virtual.raft_machine import SingleMachine, entries_of, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.entries import Entry, Position, encode_entry

@@ -1,7 +1,7 @@
 """The leader lease: vote holds, and reads without a quorum round."""
 
 import msgspec
-from support.raft_machine import SingleMachine, put
+from support.virtual.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.divergence import StateMark
 from holdfast.cluster.raft.lease import CLOCK_ERROR, lease_s

@@ -7,8 +7,8 @@ import threading
 import pytest
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, until
-from support.raft_machine import SingleMachine, entries_of, member, members, noop, put
+from support.virtual.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, until
+from support.virtual.raft_machine import SingleMachine, entries_of, member, members, noop, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import ConsensusStatus, Outcome, Role

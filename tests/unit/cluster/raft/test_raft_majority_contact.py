@@ -3,7 +3,7 @@
 from functools import partial
 
 import pytest
-from support.raft_machine import HISTORY, SingleMachine
+from support.virtual.raft_machine import HISTORY, SingleMachine
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.entries import Kind, follow

@@ -2,7 +2,7 @@
 
 from msgspec import structs
 from structlog.testing import capture_logs
-from support.raft_machine import HISTORY, SingleMachine, entries_of, member, members, noop, put
+from support.virtual.raft_machine import HISTORY, SingleMachine, entries_of, member, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import Role

@@ -11,8 +11,8 @@ import pytest
 import uvloop
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, running, until
-from support.raft_machine import HISTORY, SingleMachine, member, members, put
+from support.virtual.raft_cluster import LoopCluster, LoopLinks, LoopNetwork, running, until
+from support.virtual.raft_machine import HISTORY, SingleMachine, member, members, put
 
 from holdfast.cluster.raft.consensus import LARGE_RECORD_BYTES, Applied, Conflicted, Duplicate, Role
 from holdfast.cluster.raft.history import NO_HISTORY

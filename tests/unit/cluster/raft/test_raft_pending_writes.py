@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from support.raft_machine import SingleMachine, put
+from support.virtual.raft_machine import SingleMachine, put
 
 from holdfast.cluster.raft.admission import admit
 from holdfast.cluster.raft.consensus import Applied

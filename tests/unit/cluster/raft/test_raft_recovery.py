@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 import pytest
 from support.node.memory_store import MemoryStore
-from support.raft_machine import entries_of, member, members, noop, put
+from support.virtual.raft_machine import entries_of, member, members, noop, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.autopilot import AutopilotConfig

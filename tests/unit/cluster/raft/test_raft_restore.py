@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 from support.node.memory_home import MemoryHome
-from support.raft_cluster import LoopCluster, healthy, until, until_async
-from support.raft_machine import put
+from support.virtual.raft_cluster import LoopCluster, healthy, until, until_async
+from support.virtual.raft_machine import put
 
 from holdfast.cluster.raft import restore
 from holdfast.cluster.raft.consensus import Applied, Conflicted

@@ -1,7 +1,7 @@
 """Raft safety: a directed test for each step of pysyncobj that is overridden."""
 
 import pytest
-from support.raft_machine import SingleMachine, entries_of, member, members, noop, put, raises
+from support.virtual.raft_machine import SingleMachine, entries_of, member, members, noop, put, raises
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.admission import admit

@@ -4,8 +4,8 @@ import asyncio
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 
-from support.raft_cluster import LoopCluster, healthy, until
-from support.raft_machine import member, put
+from support.virtual.raft_cluster import LoopCluster, healthy, until
+from support.virtual.raft_machine import member, put
 
 from holdfast.cluster.raft.node import RaftNode
 from holdfast.cluster.raft.timing import Limits, Timing

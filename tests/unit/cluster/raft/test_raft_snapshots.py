@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 from support.node.memory_home import MemoryHome, MemoryReception
 from support.node.memory_store import MemoryStore
-from support.raft_machine import SingleMachine, entries_of, member, noop, put, raises
+from support.virtual.raft_machine import SingleMachine, entries_of, member, noop, put, raises
 
 from holdfast.cluster.raft import snapshot_receiver
 from holdfast.cluster.raft.entries import Position, position

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 import pytest
 from support.node.memory_store import MemoryStore
-from support.raft_machine import entries_of, members, put
+from support.virtual.raft_machine import entries_of, members, put
 
 from holdfast.cluster.raft import membership
 from holdfast.cluster.raft.consensus import SCAN_BYTES_MAX, Applied, Conflicted, Duplicate

@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.simulated_sites import DR, Site, run_sites
+from support.virtual.simulated_sites import DR, Site, run_sites
 
 from holdfast.core.pipeline.fenced_revocation import TOKEN_REVOCATIONS
 from holdfast.gateways.vault.health import health_response

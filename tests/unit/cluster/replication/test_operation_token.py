@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from functools import partial
 
 import pytest
-from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import mount_table

@@ -6,7 +6,7 @@ from unittest import mock
 
 import pytest
 from msgspec.structs import replace
-from support.simulated_sites import DR, PERFORMANCE, Site, run_sites
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site, run_sites
 
 from holdfast.client import replication
 from holdfast.client.retry import REQUEST_AGE_S_MAX

@@ -4,11 +4,11 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.clusters import primary_and_secondary
-from support.clusters.served import ServedCluster
 from support.node.approvers import SECRET, People, control_group, rule
 from support.node.core_node import request_id
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import wire
 from holdfast.engines.pki import PkiEngine

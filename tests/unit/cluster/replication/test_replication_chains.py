@@ -6,9 +6,9 @@ from contextlib import asynccontextmanager
 from unittest import mock
 
 import pytest
-from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, follow, secret_key, until, wait_in_sync
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import ReplicatingCluster, follow, secret_key, until, wait_in_sync
+from support.virtual.virtual_time import virtual
 from unit.cluster.replication.test_replication_performance import local_key, write_there
 
 from holdfast.cluster.raft.consensus import Applied

@@ -3,9 +3,9 @@
 import asyncio
 
 import pytest
-from support.clusters import clusters
-from support.clusters.replicating import copy, follow, role_of, secret_key, until, wait_in_sync
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import copy, follow, role_of, secret_key, until, wait_in_sync
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Conflicted, Duplicate
 from holdfast.cluster.replication import unsent, wire

@@ -5,9 +5,9 @@ from contextlib import suppress
 
 import pytest
 from msgspec.structs import replace
-from support.clusters import clusters
-from support.clusters.replicating import copy
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import copy
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode, Role
 from holdfast.proto.errors import Conflict, FailedPrecondition, PermissionDenied

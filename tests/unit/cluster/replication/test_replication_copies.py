@@ -5,9 +5,9 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.clusters import clusters
-from support.clusters.replicating import copy, follow, secret_key, until, wait_in_sync
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import copy, follow, secret_key, until, wait_in_sync
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver as receiving
 from holdfast.cluster.replication import undo, unsent, wire

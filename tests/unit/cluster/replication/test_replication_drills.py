@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.network import World
-from support.clusters.replicating import until
 from support.snapshot_files import file_of
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.network import World
+from support.virtual.clusters.replicating import until
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.drill import DRILL_KEY, in_drill
 from holdfast.cluster.replication import revocation_notice, wire

@@ -6,9 +6,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.replication_sim import topology
-from support.replication_sim.environment import SimulationLoop, Trace, simulated_environment
-from support.replication_sim.world import World
+from support.virtual.replication_sim import topology
+from support.virtual.replication_sim.environment import SimulationLoop, Trace, simulated_environment
+from support.virtual.replication_sim.world import World
 
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.replication import activation

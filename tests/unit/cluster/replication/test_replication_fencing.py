@@ -6,11 +6,11 @@ from unittest.mock import Mock
 
 import pytest
 from support.accounts import AccountsEngine, Outside
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import copy, follow, until
-from support.clusters.served import ServedCluster
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.replicating import copy, follow, until
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import fencing
 from holdfast.cluster.replication.records import Mode, ReplicationState

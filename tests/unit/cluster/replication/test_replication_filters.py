@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 import structlog
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import until
-from support.clusters.served import ServedCluster
 from support.node.core_node import run_due_work
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.replicating import until
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Filter, Mode
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, NotFound, Unavailable

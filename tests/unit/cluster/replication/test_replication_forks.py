@@ -6,13 +6,13 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import copy, until, wait_in_sync
-from support.keyed_restores import force_restore, restore, save
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.replicating import copy, until, wait_in_sync
+from support.virtual.keyed_restores import force_restore, restore, save
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import forks, timelines, unsent
 from holdfast.cluster.replication.receiver import StateChanged

@@ -4,11 +4,11 @@ import asyncio
 from itertools import product
 
 import pytest
-from support.clusters import clusters
-from support.clusters.replicating import copy, until, wait_in_sync
 from support.node.memory_home import MemoryHome
 from support.node.memory_store import MemoryStore
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import copy, until, wait_in_sync
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 

@@ -1,8 +1,8 @@
 """The import state applies on a performance secondary, which cannot change it."""
 
 import pytest
-from support.clusters import primary_and_secondary
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.imports.state import check_activated
 from holdfast.proto.errors import FailedPrecondition, Unavailable

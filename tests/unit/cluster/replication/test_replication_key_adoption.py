@@ -4,10 +4,10 @@ import asyncio
 import itertools
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.served import ServedCluster
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied
 from holdfast.cluster.replication.records import Mode

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import until
-from support.keyed_restores import restore, save
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.replicating import until
+from support.virtual.keyed_restores import restore, save
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import unsent
 from holdfast.cluster.replication.records import Mode, ReplicationState

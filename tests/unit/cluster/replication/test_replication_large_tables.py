@@ -3,9 +3,9 @@
 import secrets
 
 import pytest
-from support.clusters import clusters
-from support.clusters.served import ServedCluster
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.mounts.scope import ROOT

@@ -4,11 +4,11 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.clusters import clusters, primary_and_secondary
-from support.clusters.served import ServedCluster
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters, primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.background.deferred_writes import DeferredWrites

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from support.clusters import clusters
-from support.clusters.replicating import until
-from support.keyed_restores import force_restore, restore, save
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import until
+from support.virtual.keyed_restores import force_restore, restore, save
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.cluster.seal import retained_keyrings

@@ -4,9 +4,9 @@ import asyncio
 
 import msgspec
 import pytest
-from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, copy, follow, secret_key, until, wait_in_sync
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import ReplicatingCluster, copy, follow, secret_key, until, wait_in_sync
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied, Conflicted, Duplicate, Outcome
 from holdfast.cluster.replication import source, unsent, wire

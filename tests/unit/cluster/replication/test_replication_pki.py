@@ -6,9 +6,9 @@ import pytest
 from cryptography.x509.ocsp import OCSPCertStatus, OCSPResponseStatus
 from support.ca_histories.material import DAY_S, Party, name_of
 from support.ca_histories.verifiers import query_ocsp
-from support.clusters import primary_and_secondary
 from support.node.pki import WEB, crl, crl_number, import_ca, issued, run_periodic_work
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.engines.pki import PkiEngine

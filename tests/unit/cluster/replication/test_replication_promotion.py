@@ -6,9 +6,17 @@ from functools import partial
 
 import msgspec
 import pytest
-from support.clusters import clusters
-from support.clusters.replicating import ReplicatingCluster, copy, follow, role_of, secret_key, until, wait_in_sync
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.replicating import (
+    ReplicatingCluster,
+    copy,
+    follow,
+    role_of,
+    secret_key,
+    until,
+    wait_in_sync,
+)
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import deletions, epochs, undo, unsent
 from holdfast.cluster.replication.records import Epoch, Filter, Mode, Promotion, Role

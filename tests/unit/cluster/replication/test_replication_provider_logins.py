@@ -7,11 +7,11 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from jwt.algorithms import RSAAlgorithm
-from support.clusters import primary_and_secondary
-from support.clusters.served import ServedCluster
 from support.google_cloud import google_cloud
 from support.samples.gcp import ENGINE
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.auth import github, ldap
 from holdfast.auth.aws import AwsMethod, api, documents

@@ -7,11 +7,11 @@ from typing import Any
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import JOIN_PATH, KeyedCluster
-from support.clusters.replicating import until
-from support.clusters.served import ServedCluster
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import JOIN_PATH, KeyedCluster
+from support.virtual.clusters.replicating import until
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.proto.errors import FailedPrecondition

@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from support.clusters import primary_and_secondary
-from support.clusters.served import ServedCluster
 from support.node.core_node import run_due_work
 from support.node.jobs import Counts
 from support.samples.database import FakeDriver
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Superseded
 from holdfast.cluster.replication.removed_mounts import RemovedMounts

@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.clusters import clusters, primary_and_secondary
-from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import copy, until, wait_in_sync
-from support.keyed_restores import force_restore, restore, save
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters, primary_and_secondary
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.replicating import copy, until, wait_in_sync
+from support.virtual.keyed_restores import force_restore, restore, save
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication import receiver
 from holdfast.cluster.replication.records import Filter, Mode, ReplicationState

@@ -3,10 +3,10 @@
 import asyncio
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import KeyedCluster
-from support.clusters.replicating import until
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import KeyedCluster
+from support.virtual.clusters.replicating import until
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode, ReplicationState
 from holdfast.cluster.seal.records import KEYRING_KEY

@@ -4,11 +4,11 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from support.clusters import clusters
-from support.clusters.keyed import JOIN_PATH
-from support.clusters.replicating import until
-from support.keyed_restores import restore, save
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.clusters.keyed import JOIN_PATH
+from support.virtual.clusters.replicating import until
+from support.virtual.keyed_restores import restore, save
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.proto.errors import FailedPrecondition

@@ -3,10 +3,10 @@
 from contextlib import AsyncExitStack
 
 import pytest
-from support.clusters import primary_and_secondary
-from support.clusters.served import ServedCluster
 from support.node.subscriptions import Interrupted, next_event
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.replication.records import Mode
 from holdfast.core.watch import Changed, Established, Heartbeat, Resynchronize

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 from cryptography import x509
-from support.clusters import primary_and_secondary
-from support.clusters.served import ServedCluster
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.clusters.served import ServedCluster
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.background.deferred_writes import DeferredWrites
 from holdfast.engines.pki import PkiEngine

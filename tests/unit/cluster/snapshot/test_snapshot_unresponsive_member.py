@@ -4,9 +4,9 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from support.clusters import clusters
-from support.keyed_restores import NoPeers
-from support.virtual_time import virtual
+from support.virtual.clusters import clusters
+from support.virtual.keyed_restores import NoPeers
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.snapshot.distribution import PREPARE_CALL, PREPARE_TIMEOUT_S, Distribution
 from holdfast.cluster.snapshot.spool import Spool

@@ -12,7 +12,7 @@ from support.node.engines import rotation_node
 from support.node.feature_levels import set_level
 from support.node.kv import KvNode, rule
 from support.node.local_consensus import written
-from support.simulated_sites import PERFORMANCE, Site, run_sites
+from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.core.attention import engine
 from holdfast.core.attention import index_builder as building

@@ -7,7 +7,7 @@ import pytest
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.leases import count_lease_records, issue_lease, lease_node, live_credentials
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.leases import ended_tokens, store
 from holdfast.core.leases.expiration_manager import COUNT_S, RATE_PER_S

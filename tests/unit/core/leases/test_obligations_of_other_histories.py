@@ -8,9 +8,9 @@ from support.node.attention import attention_items
 from support.node.failover import Failover
 from support.node.jobs import LeaderJobs
 from support.node.obligations import OBLIGATIONS, work_for
-from support.restored_sites import read, repair, restore, run_with_plugins, save
 from support.samples.gcp import BINDINGS, FakeGoogle, credentials, one_key
-from support.simulated_sites import Site
+from support.virtual.restored_sites import read, repair, restore, run_with_plugins, save
+from support.virtual.simulated_sites import Site
 
 from holdfast.engines.gcp import GcpEngine
 from holdfast.proto.errors import Unreachable

@@ -8,8 +8,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.restored_sites import REPAIR, read, reported, restore, run_with_plugins, save
-from support.simulated_sites import Site
+from support.virtual.restored_sites import REPAIR, read, reported, restore, run_with_plugins, save
+from support.virtual.simulated_sites import Site
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.core.restore.difference_search import DifferenceSearch

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, utils
 from msgspec import UNSET
 from support.node.failover import Failover
-from support.restored_sites import REPAIR, read, restore, run_with_plugins, save
-from support.simulated_sites import Site
+from support.virtual.restored_sites import REPAIR, read, restore, run_with_plugins, save
+from support.virtual.simulated_sites import Site
 
 from holdfast.auth.userpass import UserpassMethod
 from holdfast.engines.pki import PkiEngine

@@ -2,8 +2,8 @@
 
 import pytest
 from support.node.failover import Failover
-from support.restored_sites import REPAIR, read, restore, run_with_plugins, save
-from support.simulated_sites import Site
+from support.virtual.restored_sites import REPAIR, read, restore, run_with_plugins, save
+from support.virtual.simulated_sites import Site
 
 from holdfast.engines.transform import TransformEngine
 from holdfast.proto.errors import FailedPrecondition

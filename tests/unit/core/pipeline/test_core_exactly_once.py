@@ -8,7 +8,7 @@ import pytest
 from support.node.core_node import CoreNode, request_id
 from support.node.lagging import lag_behind
 from support.node.local_consensus import Fault
-from support.suspension import Suspension
+from support.virtual.suspension import Suspension
 
 from holdfast.core.background.suspension import DRAIN_S, STOOD_S_MIN, SuspensionDetector
 from holdfast.core.pipeline.idempotency import RETRY_AGE_MS_MAX

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.node.leader_and_follower import Pair
 from support.node.local_consensus import Fault
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Applied, Role
 from holdfast.core.audit import AuditBroker

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 from support.node.local_consensus import Fault, LocalConsensus
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.mounts.scope import ROOT

@@ -9,7 +9,7 @@ from structlog.testing import capture_logs
 from support.accounts import AccountsEngine, Outside
 from support.node.core_node import CoreNode, request_id
 from support.node.leases import count_lease_records, issue_lease, lease_node
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.leases.times import SLOT_S
 from holdfast.core.pipeline import side_effects

@@ -13,7 +13,7 @@ from support.node.attention import attention_paths
 from support.node.feature_levels import set_level
 from support.node.kv import KvNode, list_rule, rule
 from support.node.subscriptions import event_node
-from support.work_meter import WorkMeter
+from support.virtual.work_meter import WorkMeter
 
 from holdfast.core.pipeline.filtered_lists import filter_response
 from holdfast.core.plugin import FeatureLevel, Operation, Response

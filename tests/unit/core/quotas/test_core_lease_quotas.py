@@ -7,7 +7,7 @@ import pytest
 from support.node.core_node import CoreNode
 from support.node.leases import issue_lease, lease_node, live_credentials
 from support.node.local_consensus import Fault
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.core.leases.times import SLOT_S

@@ -4,11 +4,11 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.restored_sites import read, repair, reported, restore, run_with_plugins, save
 from support.samples import aws as aws_samples
 from support.samples import gcp as gcp_samples
 from support.samples.ldap import FakeDirectory
-from support.simulated_sites import Site
+from support.virtual.restored_sites import read, repair, reported, restore, run_with_plugins, save
+from support.virtual.simulated_sites import Site
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod

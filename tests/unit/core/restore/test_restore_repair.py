@@ -10,9 +10,9 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.replication_sim.database import PLUGIN, Database
-from support.restored_sites import REPAIR, read, repair, reported, restore, run_with_plugins, save
-from support.simulated_sites import PERFORMANCE, Site
+from support.virtual.replication_sim.database import PLUGIN, Database
+from support.virtual.restored_sites import REPAIR, read, repair, reported, restore, run_with_plugins, save
+from support.virtual.simulated_sites import PERFORMANCE, Site
 
 from holdfast.core.leases.tombstones import is_tombstone
 from holdfast.core.mounts.table import MOUNTS_NAME

@@ -4,10 +4,10 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.clusters import primary_and_secondary
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
-from support.virtual_time import virtual
+from support.virtual.clusters import primary_and_secondary
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.pipeline.role import has_shared_key
 from holdfast.core.tokens import global_store

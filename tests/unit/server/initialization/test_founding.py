@@ -10,8 +10,8 @@ from unittest import mock
 
 import pytest
 from structlog.testing import capture_logs
-from support.founding import FOUNDING_S, Site, new_site
-from support.virtual_time import virtual
+from support.virtual.founding import FOUNDING_S, Site, new_site
+from support.virtual.virtual_time import virtual
 
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import OutcomeUnknown, Uninitialized

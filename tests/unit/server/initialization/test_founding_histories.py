@@ -10,8 +10,8 @@ import shutil
 from pathlib import Path
 
 import pytest
-from support.founding import FOUNDING_S, Site, new_site
-from support.virtual_time import virtual
+from support.virtual.founding import FOUNDING_S, Site, new_site
+from support.virtual.virtual_time import virtual
 
 _FIRST, _, _LAST = os.environ.get("HOLDFAST_FOUNDING_SEEDS", "2").rpartition(":")
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 from support.processes.command import CommandResult, holdfastd
-from support.raft_machine import entries_of, put
 from support.snapshot_files import file_of
+from support.virtual.raft_machine import entries_of, put
 
 from holdfast.cluster.raft import membership, restore
 from holdfast.cluster.raft.consensus import Member

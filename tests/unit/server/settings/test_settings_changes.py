@@ -18,9 +18,9 @@ from unittest import mock
 
 import msgspec
 import pytest
-from support.key_services import KeyServices
-from support.replication_sim import cluster
-from support.simulated_sites import Site, run_sites
+from support.virtual.key_services import KeyServices
+from support.virtual.replication_sim import cluster
+from support.virtual.simulated_sites import Site, run_sites
 
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.server.config import ConfigError, NodeConfig

@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.simulated_sites import DR, PERFORMANCE, Site, create_members, run_sites
+from support.virtual.simulated_sites import DR, PERFORMANCE, Site, create_members, run_sites
 
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied
 from holdfast.server.config import AuditDeviceSettings, AuditSettings

@@ -12,8 +12,8 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.restored_sites import restore, save
-from support.simulated_sites import DR, Site, run_sites
+from support.virtual.restored_sites import restore, save
+from support.virtual.simulated_sites import DR, Site, run_sites
 
 from holdfast.cluster.snapshot.safety_copies import FOLDER, SafetyCopy
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, NotFound

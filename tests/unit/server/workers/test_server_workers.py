@@ -13,7 +13,7 @@ from structlog.testing import capture_logs
 from support.node.core_node import request_id
 from support.node.local_consensus import Fault
 from support.node.workers import NodeWithWorkers, node_with_workers
-from support.virtual_time import virtual
+from support.virtual.virtual_time import virtual
 
 from holdfast.auth.approle import ApproleMethod
 from holdfast.client.cli.audit_chain import Chains

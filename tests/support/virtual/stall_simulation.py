@@ -1,0 +1,216 @@
+"""Whole nodes with the default seal settings, whose disks stall, whose CPUs are starved and whose clocks step.
+
+After each fault, every node must serve again without an operator. Only a pause beyond the grace period seals nodes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from unittest import mock
+
+from support.virtual.replication_sim.cluster import Cluster
+from support.virtual.replication_sim.environment import CLUSTER_NAME, Trace, Violation
+from support.virtual.replication_sim.runner import Result, simulate
+from support.virtual.replication_sim.world import BaseWorld
+
+from holdfast.cluster.raft.outbox import Job, OnJobDone
+from holdfast.engines.kv import KvEngine
+from holdfast.proto.errors import HoldfastError
+from holdfast.server import node as node_module
+from holdfast.server.config import SealSettings, raft_timing
+
+GRACE_S = SealSettings().grace_s
+RECOVERY_S = 15.0
+"""How long after a fault's end every node must serve."""
+
+STARVED_S_MAX = 3.0
+"""The longest wait of a starved process for the CPU. Several such waits still fit into the grace period."""
+
+_CLOCK_STEPS_S = (60, 3600, 365 * 86_400)
+
+
+class StallWorld(BaseWorld):
+    """One cluster. Each of `clusters` is one of its nodes."""
+
+    def __init__(self, seed: int, folder: Path, trace: Trace, *, size: int) -> None:
+        super().__init__(seed, folder, trace, [f"n{number}" for number in range(1, size + 1)])
+        self.token = ""
+        self.acknowledged: list[str] = []
+        """The paths of the secrets that were written."""
+        self._waiting: dict[str, list[asyncio.Handle]] = {}
+        """The callbacks of each paused node."""
+
+    async def start(self) -> None:
+        """Start, initialize and unseal the nodes."""
+        for node in self.clusters:
+            node.members = tuple(each.name for each in self.clusters)
+            node.engines = (KvEngine,)
+            node.probes_readiness = True
+            node.settings["seal"] = SealSettings()
+            with mock.patch.object(node_module, "raft_timing", raft_timing):
+                await node.start()
+        await asyncio.sleep(5)
+        created = await self.clusters[0].request("update", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+        self.token = created.data["root_token"]
+        await asyncio.sleep(1)
+        for node in self.clusters:
+            node.shares = created.data["keys"]
+            await node.unseal()
+        await self.check_recovery()
+
+    async def write(self, node: Cluster) -> None:
+        path = self.unique("secret/data/")
+        await node.request("update", path, {"data": {"path": path}}, token=self.token)
+        self.acknowledged.append(path)
+
+    async def write_for(self, seconds: float) -> None:
+        """Keep writing at random nodes, whether or not that succeeds."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while True:
+                    with suppress(HoldfastError):
+                        await self.write(self.rng.choice(self.clusters))
+                    await asyncio.sleep(2)
+
+    async def check_recovery(self) -> None:
+        """Require that each node accepts a write, is ready, and reads every acknowledged secret."""
+        clock = asyncio.get_running_loop().time
+        deadline_s = clock() + RECOVERY_S
+        for node in self.clusters:
+            while problem := await self._find_problem(node):
+                if clock() > deadline_s:
+                    raise Violation(f"recovery: {node} does not serve after {RECOVERY_S:g} s: {problem}")
+                await asyncio.sleep(0.5)
+
+    async def _find_problem(self, node: Cluster) -> str:
+        try:
+            await self.write(node)
+            for path in self.acknowledged:
+                await node.request("read", path, token=self.token)
+        except HoldfastError as error:
+            return error.message
+        return node.running_node()._service.summarize().reason_code
+
+    @contextmanager
+    def pausable(self) -> Iterator[None]:
+        """Let `pause` hold back every callback of a node's process: its timers, messages and tasks."""
+        run = asyncio.Handle._run
+
+        def run_or_hold(handle: asyncio.Handle) -> None:
+            if (waiting := self._waiting.get(handle._context.get(CLUSTER_NAME, ""))) is None:
+                run(handle)
+            else:
+                waiting.append(handle)
+
+        with mock.patch.object(asyncio.Handle, "_run", run_or_hold):
+            yield
+
+    async def pause(self, node: Cluster, seconds: float) -> None:
+        self._waiting[node.name] = []
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            asyncio.get_running_loop()._ready.extend(self._waiting.pop(node.name))
+
+
+@contextmanager
+def stalled_disks(nodes: Sequence[Cluster]) -> Iterator[None]:
+    """Hold back the nodes' disk jobs until the end of the block."""
+    held: list[Callable[[], None]] = []
+
+    def hold(run: Callable[[Job, OnJobDone], None], node: Cluster, job: Job, on_done: OnJobDone) -> None:
+        held.append(partial(node.running_node().endpoint._context.run, run, job, on_done))
+
+    workers = {node: node.running_node()._raft._worker for node in nodes}
+    for node, worker in workers.items():
+        worker.run = partial(hold, worker.run, node)
+    try:
+        yield
+    finally:
+        for worker in workers.values():
+            del worker.run
+        for run in held:
+            run()
+
+
+async def stall_disks(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
+    with stalled_disks(victims):
+        await world.write_for(seconds)
+
+
+async def starve_cpus(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
+    """Let each victim run for only a few milliseconds at a time."""
+    clock = asyncio.get_running_loop().time
+    end_s = clock() + seconds
+
+    async def starve(node: Cluster) -> None:
+        while clock() < end_s:
+            await world.pause(node, world.rng.uniform(0.5, STARVED_S_MAX))
+            await asyncio.sleep(world.rng.uniform(0.002, 0.05))
+
+    with world.pausable():
+        await asyncio.gather(world.write_for(seconds), *map(starve, victims))
+
+
+async def step_clocks(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
+    offset_s = world.rng.choice(_CLOCK_STEPS_S) * world.rng.choice((-1, 1))
+    world.trace.add(f"by {offset_s} s")
+    for node in victims:
+        node.clock_error_s = offset_s
+    await world.write_for(seconds)
+    for node in victims:
+        node.clock_error_s = 0.0
+
+
+async def pause_processes(world: StallWorld, victims: Sequence[Cluster], seconds: float) -> None:
+    """Cause a real loss of contact. Exactly the nodes that it affects must seal, and an operator unseals them."""
+    with world.pausable():
+        await asyncio.gather(*(world.pause(node, seconds) for node in victims))
+    await asyncio.sleep(2)
+    isolated = world.clusters if 2 * len(victims) > len(world.clusters) else victims
+    for node in world.clusters:
+        if node in isolated and len(world.clusters) > 1:
+            if node.unsealed:
+                raise Violation(f"isolation: {node} kept its keys through {seconds:.0f} s without a majority")
+            await node.unseal()
+
+
+Fault = Callable[[StallWorld, Sequence[Cluster], float], Awaitable[None]]
+
+FAULTS: tuple[Fault, ...] = (stall_disks, starve_cpus, step_clocks, pause_processes)
+EXTENTS = ("one", "majority", "all")
+
+
+async def inject(world: StallWorld, fault: Fault, extent: str) -> None:
+    """Run a fault for longer than the grace period, and check the recovery."""
+    size = len(world.clusters)
+    victims = world.rng.sample(world.clusters, {"one": 1, "majority": size // 2 + 1, "all": size}[extent])
+    seconds = GRACE_S + world.rng.uniform(5, 20)
+    world.trace.add(f"{fault.__name__} of {', '.join(map(str, victims))} for {seconds:.1f} s")
+    world.counts[f"{fault.__name__} of {extent}"] += 1
+    await fault(world, victims, seconds)
+    await world.check_recovery()
+
+
+def run_scenario(scenario: Callable[[StallWorld], Awaitable[None]], *, seed: int = 0, size: int = 3) -> Result:
+    """Run a scenario on a cluster that serves."""
+
+    async def run(world: StallWorld) -> None:
+        await world.start()
+        await scenario(world)
+
+    return simulate(seed, partial(StallWorld, size=size), run, "simulate-stalls")
+
+
+def run_seed(seed: int) -> Result:
+    """Run two random faults on one, three or five nodes."""
+
+    async def scenario(world: StallWorld) -> None:
+        for _ in range(2):
+            await inject(world, world.rng.choice(FAULTS), world.rng.choice(EXTENTS))
+
+    return run_scenario(scenario, seed=seed, size=(3, 3, 5, 3, 1)[seed % 5])
