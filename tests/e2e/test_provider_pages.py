@@ -12,8 +12,8 @@ from pathlib import Path
 import ldap3
 import pytest
 from support.administrator import DISPLAY_NAME, administrator
-from support.google_cloud import google_cloud
-from support.instance_documents import ACCOUNT, DocumentSigner
+from support.fakes.google_cloud import google_cloud
+from support.fakes.instance_documents import ACCOUNT, DocumentSigner
 from support.processes.running import running_cluster
 from support.samples.aws import POLICY
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server

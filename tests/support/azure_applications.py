@@ -17,7 +17,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import requests
-from support.managed_identity import Issuer, identity_endpoint
+from support.fakes.managed_identity import Issuer, identity_endpoint
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import ROOT, require

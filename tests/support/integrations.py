@@ -15,10 +15,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
+from support.fakes.stub_http_server import ReceivedRequest
 from support.node.core_node import CoreNode
 from support.samples.gcp import credentials
 from support.servers import freeradius, kdc, slapd
-from support.stub_http_server import ReceivedRequest
 
 from holdfast.common.gssapi import token_for
 from holdfast.engines.kv import KvEngine

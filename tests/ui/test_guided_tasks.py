@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.twofactor.totp import TOTP
 from cryptography.x509.verification import PolicyBuilder, Store
 from playwright.sync_api import Route, expect
 from support.browser import Api, Ui
-from support.issuer import issuer
+from support.fakes.issuer import issuer
 from support.servers.postgres import postgres
 
 from .guided import CA_INPUTS, DATABASE_PASSWORD, SPECIAL_NAME, Guided, prepare_postgres, quote_identifier

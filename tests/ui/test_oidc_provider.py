@@ -16,12 +16,12 @@ import pytest
 import yaml
 from playwright.sync_api import Route, expect
 from support.browser import CHROMIUM_FLAGS, Api, Ui
-from support.issuer import issuer
+from support.fakes.issuer import issuer
+from support.fakes.relying_party import RelyingParty, load_balancer
+from support.fakes.stub_http_server import stub_http_server
 from support.processes.running import DEADLINE_S, Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.relying_party import RelyingParty, load_balancer
 from support.servers import freeradius, kdc, slapd
-from support.stub_http_server import stub_http_server
 
 from holdfast.client.local import LocalCluster
 

@@ -17,7 +17,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from hvac.api.auth_methods import Aws
 from structlog.testing import capture_logs
-from support.instance_documents import ACCOUNT, DocumentSigner
+from support.fakes.instance_documents import ACCOUNT, DocumentSigner
 from support.node.core_node import CoreNode
 from support.servers.moto_server import REGION, MotoServer, moto_server
 

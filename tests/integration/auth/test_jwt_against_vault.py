@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 import hvac
 import pytest
 from structlog.testing import capture_logs
-from support.issuer import Issuer, issuer
+from support.fakes.issuer import Issuer, issuer
 from support.login_pair import LoginPair
 from support.node.core_node import CoreNode
 from support.servers.vault_server import VaultServer, vault_server

@@ -9,9 +9,9 @@ from typing import Any
 import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.processes.running import Running
 from support.servers.freeradius import PASSWORD, SECRET, freeradius
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.client import errors
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from support.fake_server import TOKEN, FakeNode
+from support.fakes.fake_server import TOKEN, FakeNode
 
 from holdfast.chaos.clock import Clock
 from holdfast.chaos.drills.contract import DrillSettings

@@ -11,7 +11,7 @@ import pytest
 import requests
 from cryptography import x509
 from support.client_certificates import Authority
-from support.issuer import Issuer
+from support.fakes.issuer import Issuer
 from support.processes.running import Running, eventually, running_cluster
 from support.released import install
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd

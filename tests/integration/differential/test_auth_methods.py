@@ -8,9 +8,9 @@ from typing import Any
 
 from support.client_certificates import Authority
 from support.differential import Servers, Session
-from support.issuer import issuer
+from support.fakes.issuer import issuer
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.servers import slapd
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 METHODS = "userpass approle jwt oidc cert ldap kubernetes aws azure gcp github radius kerberos"
 TTL = {"token_ttl": "1h"}

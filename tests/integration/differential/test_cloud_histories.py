@@ -6,14 +6,14 @@ from functools import partial
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
-from support.aws_cloud import aws_cloud
 from support.cloud_histories.aws import AwsEngineHistory, AwsLoginHistory
 from support.cloud_histories.gcp import GcpEngineHistory, GcpLoginHistory
 from support.cloud_histories.history import History
 from support.cloud_histories.node import start_holdfast
 from support.cloud_histories.product import Product
 from support.cloud_histories.vault import Vault, start_vault
-from support.google_cloud import google_cloud
+from support.fakes.aws_cloud import aws_cloud
+from support.fakes.google_cloud import google_cloud
 from support.pytest_plugins.cheap_secrets import keys_made_before
 
 pytestmark = [pytest.mark.slow, pytest.mark.loopback_only]

@@ -14,8 +14,8 @@ from hvac.api import auth_methods, secrets_engines, system_backend
 from support.client_certificates import Authority
 from support.differential import Servers, Session
 from support.differential.hvac_calls import HvacCalls, hvac_calls
-from support.issuer import issuer
-from support.stub_http_server import stub_http_server
+from support.fakes.issuer import issuer
+from support.fakes.stub_http_server import stub_http_server
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import hvac
 import pytest
 from cryptography import x509
-from support.dns_server import DnsServer
+from support.fakes.dns_server import DnsServer
 from support.hvac_clients import hvac_client
 from support.processes.http_node import Node
 from support.processes.running import Running, eventually

@@ -9,7 +9,7 @@ from typing import Any
 
 import hvac
 import pytest
-from support.google_cloud import google_cloud
+from support.fakes.google_cloud import google_cloud
 from support.hvac_clients import hvac_client
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually

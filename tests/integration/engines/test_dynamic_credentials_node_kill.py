@@ -11,7 +11,7 @@ import hvac
 import ldap3
 import pytest
 import requests
-from support.google_cloud import google_cloud
+from support.fakes.google_cloud import google_cloud
 from support.processes.running import DEADLINE_S, eventually, running_cluster
 from support.response_dropping_relay import ResponseDroppingRelay
 from support.samples.aws import POLICY

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, pkcs12
-from support.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
+from support.fakes.google_cloud import UNIQUE_ID, GoogleCloud, google_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import engine_node, mount_engine, mounted_node
 from support.node.feature_levels import set_level

@@ -4,8 +4,8 @@ import math
 from contextlib import suppress
 
 import pytest
-from support.aws_cloud import aws_cloud
-from support.google_cloud import google_cloud
+from support.fakes.aws_cloud import aws_cloud
+from support.fakes.google_cloud import google_cloud
 from support.processes.running import eventually, running_cluster
 from support.released import install
 from support.samples.gcp import BINDINGS, ENGINE

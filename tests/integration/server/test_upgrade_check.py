@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.issuer import issuer
+from support.fakes.issuer import issuer
 from support.processes.command import Holdfast
 from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import install

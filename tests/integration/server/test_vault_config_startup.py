@@ -3,8 +3,8 @@
 import shlex
 from pathlib import Path
 
+from support.fakes.transit_server import transit_server
 from support.processes.running import eventually, running_cluster
-from support.transit_server import transit_server
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import daemon_command

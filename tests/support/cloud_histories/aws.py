@@ -3,8 +3,8 @@
 import json
 import re
 
-from support.aws_cloud import ACCOUNT, ENGINE_USER, AwsCloud
 from support.cloud_histories.history import History, Steps, check_root_keys
+from support.fakes.aws_cloud import ACCOUNT, ENGINE_USER, AwsCloud
 from support.samples.aws import POLICY
 
 _POLICIES = [f"arn:aws:iam::aws:policy/{name}" for name in ("ReadOnlyAccess", "SecurityAudit", "Billing")]

@@ -5,7 +5,7 @@ import json
 import re
 
 from support.cloud_histories.history import History, Steps, check_root_keys
-from support.google_cloud import GoogleCloud
+from support.fakes.google_cloud import GoogleCloud
 from support.samples.gcp import ENGINE
 
 _APP = "app@shop.iam.gserviceaccount.com"

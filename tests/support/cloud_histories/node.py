@@ -8,7 +8,7 @@ from typing import Any
 from unittest import mock
 
 from support.cloud_histories.product import Reply
-from support.google_cloud import GoogleCloud
+from support.fakes.google_cloud import GoogleCloud
 from support.node.core_node import CoreNode, run_due_work
 from support.node.jobs import LeaderJobs
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from support.google_cloud import GoogleCloud
+from support.fakes.google_cloud import GoogleCloud
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -13,9 +13,9 @@ from typing import Any
 
 from support.cloud_histories.product import Reply
 from support.connect_proxy import connect_proxy
-from support.google_cloud import GoogleCloud
+from support.fakes.google_cloud import GoogleCloud
+from support.fakes.stub_http_server import stub_http_server
 from support.servers.vault_server import TOKEN, VaultServer, vault_server
-from support.stub_http_server import stub_http_server
 
 from holdfast.server.certificates.pki import create_ca, issue_node
 

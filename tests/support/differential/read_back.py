@@ -22,10 +22,10 @@ from support.checkout import ROOT
 from support.client_certificates import Authority
 from support.differential.comparison import Difference
 from support.differential.session import Session
-from support.issuer import issuer
+from support.fakes.issuer import issuer
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
 from support.processes.running import eventually
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 FOLDER = ROOT / "tests/integration/differential/read_back"
 NAME = "sample"

@@ -9,7 +9,7 @@ import subprocess
 import sys
 from functools import partial
 
-from support.cloud_kms import cloud_kms
+from support.fakes.cloud_kms import cloud_kms
 from support.network_matrix.cells import Call, Cell, Row
 from support.network_matrix.nodes import START_S, VAULT, CallFailed, Node, retry
 from support.network_matrix.web import AZURE_LOGIN, LOG_PORT

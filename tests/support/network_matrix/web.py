@@ -9,9 +9,9 @@ from typing import Any
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
+from support.fakes.stub_http_server import ReceivedRequest
 from support.integrations import answer_http
 from support.network_matrix.network import LOOPBACK, Authority, serve_datagrams
-from support.stub_http_server import ReceivedRequest
 
 HTTP_PORT = 80
 HTTPS_PORT = 4443

@@ -14,7 +14,7 @@ from botocore.credentials import Credentials
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
-from support.google_cloud import GoogleCloud, google_cloud
+from support.fakes.google_cloud import GoogleCloud, google_cloud
 from support.imported_engines import recording_server
 from support.processes.running import eventually
 from support.samples import gcp as gcp_samples

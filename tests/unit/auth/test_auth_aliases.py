@@ -13,7 +13,7 @@ from unittest.mock import AsyncMock
 import jwt
 import pytest
 from support.client_certificates import Authority
-from support.issuer import Issuer
+from support.fakes.issuer import Issuer
 from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 

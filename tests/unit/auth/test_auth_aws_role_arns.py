@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from support.aws_cloud import aws_cloud
+from support.fakes.aws_cloud import aws_cloud
 from support.node.core_node import CoreNode
 
 from holdfast.auth.aws import AwsMethod

@@ -11,9 +11,9 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from structlog.testing import capture_logs
-from support.google_cloud import GoogleCloud, google_cloud
+from support.fakes.google_cloud import GoogleCloud, google_cloud
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.core_node import CoreNode
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.azure import AzureMethod
 from holdfast.auth.gcp.engine import GcpMethod

@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from structlog.testing import capture_logs
 from support.client_certificates import Authority, CertificateWithKey
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.cert import CertMethod, crls
 from holdfast.auth.cert.revocation import is_good

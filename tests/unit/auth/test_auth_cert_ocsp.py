@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
 from support.client_certificates import DAY, Authority, CertificateWithKey
+from support.fakes.stub_http_server import stub_http_server
 from support.node.core_node import CoreNode
-from support.stub_http_server import stub_http_server
 
 from holdfast.auth.cert import CertMethod
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated

@@ -6,9 +6,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
 from support.client_certificates import DAY, Authority
+from support.fakes.stub_http_server import stub_http_server
 from support.node.attention import edit_mount
 from support.node.core_node import CoreNode
-from support.stub_http_server import stub_http_server
 
 from holdfast.auth.cert import CertMethod, crls
 from holdfast.proto.errors import FailedPrecondition, Unauthenticated

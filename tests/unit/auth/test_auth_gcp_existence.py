@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.google_cloud import GoogleCloud, google_cloud
+from support.fakes.google_cloud import GoogleCloud, google_cloud
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
 

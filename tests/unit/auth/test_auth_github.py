@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 from structlog.testing import capture_logs
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.github import GithubMethod, member
 from holdfast.proto.errors import FailedPrecondition, InvalidArgument, PermissionDenied, Unauthenticated, Unavailable

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.issuer import issuer
+from support.fakes.issuer import issuer
+from support.fakes.stub_http_server import stub_http_server
 from support.node.core_node import CoreNode
-from support.stub_http_server import stub_http_server
 
 from holdfast.auth import kubernetes, radius
 from holdfast.auth.aws import api

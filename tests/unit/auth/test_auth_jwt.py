@@ -8,7 +8,7 @@ from typing import Any
 import jwt
 import pytest
 from structlog.testing import capture_logs
-from support.issuer import Issuer, issuer
+from support.fakes.issuer import Issuer, issuer
 from support.node.core_node import CoreNode
 
 from holdfast.auth.common import jwt_keys as key_source

@@ -9,10 +9,10 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.issuer import Issuer, issuer
+from support.fakes.issuer import Issuer, issuer
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.common import jwt_keys
 from holdfast.auth.jwt import JwtMethod, providers

@@ -7,11 +7,11 @@ from typing import Any
 
 import jwt
 import pytest
-from support.issuer import Issuer
+from support.fakes.issuer import Issuer
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.stored_state import findings
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.kubernetes import KubernetesMethod
 from holdfast.core.plugin.helpers import kubernetes_pod

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from support.issuer import Issuer, issuer
+from support.fakes.issuer import Issuer, issuer
 from support.node.core_node import CoreNode
 
 from holdfast.auth.jwt import OidcMethod

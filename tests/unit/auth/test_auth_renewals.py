@@ -5,7 +5,7 @@ from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
-from support.issuer import issuer
+from support.fakes.issuer import issuer
 from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 

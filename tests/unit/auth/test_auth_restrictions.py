@@ -11,12 +11,12 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.client_certificates import Authority
-from support.issuer import issuer
+from support.fakes.issuer import issuer
+from support.fakes.stub_http_server import stub_http_server
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.stored_state import findings
 from support.samples.engines import KEYTAB
-from support.stub_http_server import stub_http_server
 
 from holdfast.auth import github, kerberos
 from holdfast.auth.approle import ApproleMethod

@@ -10,12 +10,12 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.jobs import LeaderJobs
 from support.node.obligations import listed_objects, work_for
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.aws import AwsMethod
 from holdfast.auth.azure import AzureMethod

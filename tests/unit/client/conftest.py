@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.fake_server import FakeNode, three_nodes
+from support.fakes.fake_server import FakeNode, three_nodes
 
 from holdfast.client.cli.app import App
 from holdfast.client.transport import channels

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 
 import pytest
-from support.fake_server import TOKEN, FakeNode
+from support.fakes.fake_server import TOKEN, FakeNode
 
 from holdfast.client import AsyncClient, ClientConfig, errors
 

@@ -14,7 +14,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.fake_server import TOKEN, FakeNode
+from support.fakes.fake_server import TOKEN, FakeNode
 
 from holdfast.client import Client, ClientConfig
 from holdfast.client.cache.entries import Entries, Key

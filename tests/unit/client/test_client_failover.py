@@ -8,7 +8,7 @@ from pathlib import Path
 
 import grpc
 import pytest
-from support.fake_server import TOKEN, AfterServing, FakeNode, three_nodes
+from support.fakes.fake_server import TOKEN, AfterServing, FakeNode, three_nodes
 
 from holdfast.client import Client, ClientConfig, TlsFailed, errors
 from holdfast.client.calls import logical

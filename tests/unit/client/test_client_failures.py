@@ -4,7 +4,7 @@ from collections.abc import Iterable
 
 import grpc
 import pytest
-from support.fake_server import rich_status
+from support.fakes.fake_server import rich_status
 
 from holdfast.client.retry import Effect, RetryPolicy, RetrySession, Verdict, verdict
 from holdfast.client.transport.grpc_errors import TlsFailed, translate

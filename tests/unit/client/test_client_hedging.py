@@ -6,7 +6,7 @@ import threading
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_server import TOKEN, FakeNode
+from support.fakes.fake_server import TOKEN, FakeNode
 
 from holdfast.client import AsyncClient, ClientConfig, errors
 from holdfast.client.calls import kv

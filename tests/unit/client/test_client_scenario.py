@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.fake_server import SHARES, TOKEN, FakeCluster, FakeNode
+from support.fakes.fake_server import SHARES, TOKEN, FakeCluster, FakeNode
 
 from holdfast.client import AsyncClient, Client, ClientConfig, LocalError, errors
 from holdfast.client.operator_results import HealthState

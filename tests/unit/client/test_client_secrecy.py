@@ -5,7 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from support.fake_server import FakeNode
+from support.fakes.fake_server import FakeNode
 
 from holdfast.client import AsyncClient, Client, ClientConfig, errors
 from holdfast.client.calls import kv, logical, sys

@@ -1,7 +1,7 @@
 """Retry windows and cache ages include the time that the machine was suspended."""
 
 import pytest
-from support.fake_server import TOKEN, AfterServing, FakeNode
+from support.fakes.fake_server import TOKEN, AfterServing, FakeNode
 from support.virtual.suspension import Suspension
 
 from holdfast.client import AsyncClient, CachedKv, Client, ClientConfig, errors

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 from support.connect_proxy import connect_proxy
-from support.fake_server import TOKEN, FakeNode
+from support.fakes.fake_server import TOKEN, FakeNode
 
 from holdfast.client import Client, ClientConfig
 

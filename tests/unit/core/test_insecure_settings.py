@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import pytest
-from support.issuer import issuer
+from support.fakes.issuer import issuer
 from support.node.core_node import CoreNode
 
 from holdfast.auth.common.jwt_keys import check_discovered_url

@@ -3,8 +3,8 @@
 from typing import Any
 
 import pytest
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.node.engines import mounted_node
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.engines.kubernetes import KubernetesEngine
 from holdfast.engines.rabbitmq import RabbitmqEngine

@@ -5,10 +5,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.aws_cloud import AwsCloud, aws_cloud
+from support.fakes.aws_cloud import AwsCloud, aws_cloud
+from support.fakes.stub_http_server import stub_http_server
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
-from support.stub_http_server import stub_http_server
 
 from holdfast.core.plugin.helpers.provider_errors import describe_codes, redact_reason
 from holdfast.engines.aws import AwsEngine

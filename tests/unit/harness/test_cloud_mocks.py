@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.aws_cloud import model
-from support.google_cloud import discovery
+from support.fakes.aws_cloud import model
+from support.fakes.google_cloud import discovery
 
 _ACCOUNTS = "/iam/v1/projects/shop/serviceAccounts"
 

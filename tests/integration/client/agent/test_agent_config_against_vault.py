@@ -16,12 +16,12 @@ from typing import Any
 
 import pytest
 import requests
+from support.fakes.stub_http_server import stub_http_server
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configured, eventually, running_cluster, with_leases
 from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_command
-from support.stub_http_server import stub_http_server
 
 from holdfast.client.local import LocalCluster, free_ports
 

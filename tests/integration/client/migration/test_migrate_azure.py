@@ -8,7 +8,7 @@ import pytest
 from azure.core.credentials import AccessToken
 from azure.keyvault.secrets import SecretClient
 from support.azure_clients import AzureClients
-from support.key_vault import TOKEN, KeyVault, key_vault
+from support.fakes.key_vault import TOKEN, KeyVault, key_vault
 from support.processes.command import Holdfast
 from support.processes.running import Running
 
@@ -62,7 +62,7 @@ def test_rejected_identity_and_a_wrong_address_are_reported(
     holdfast: Holdfast, vault: KeyVault, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert "https://NAME.vault.azure.net" in holdfast("migrate azure -source=shop", code=1)
-    monkeypatch.setattr("support.key_vault.TOKEN", "another")
+    monkeypatch.setattr("support.fakes.key_vault.TOKEN", "another")
     assert "az login" in holdfast(f"migrate azure -source={vault.address}", code=2)
 
 

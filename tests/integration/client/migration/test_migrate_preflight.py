@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 from support import plugins
-from support.issuer import issuer
+from support.fakes.issuer import issuer
 from support.processes.command import Holdfast
 from support.processes.running import configured, running_cluster
 from support.relay import RecordingRelay

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.issuer import Issuer
+from support.fakes.issuer import Issuer
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import eventually, running_cluster

@@ -8,6 +8,7 @@ from typing import Any
 
 import pyrage
 import pytest
+from support.fakes.transit_server import TransitServer, transit_server
 from support.processes.command import Holdfast
 from support.processes.partition import partitionable_cluster
 from support.processes.running import (
@@ -22,7 +23,6 @@ from support.processes.running import (
 from support.servers.moto_kms import MotoKms, moto_kms
 from support.servers.moto_server import ENVIRONMENT, REGION
 from support.servers.softhsm import PIN, SoftHsm, make_softhsm
-from support.transit_server import TransitServer, transit_server
 
 from holdfast.client import errors
 from holdfast.client.local.node import LocalNode

@@ -21,6 +21,7 @@ from urllib.parse import urlsplit
 import pytest
 from structlog.testing import capture_logs
 from support.client_certificates import Authority
+from support.fakes.stub_http_server import stub_http_server
 from support.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, Provider, running_provider
 from support.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
 from support.integrations import CASES, SELF_CONTAINED, Case, Mount, answer_http, directory
@@ -33,7 +34,6 @@ from support.servers.mysql import mysql_server
 from support.servers.nosql import mongodb_server, valkey_server
 from support.servers.postgres import postgres
 from support.servers.slapd import PASSWORDS, slapd
-from support.stub_http_server import stub_http_server
 
 from holdfast import auth
 from holdfast.auth.cert.crls import FETCH_S

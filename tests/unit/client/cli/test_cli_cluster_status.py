@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.fake_server import TOKEN, FakeNode
+from support.fakes.fake_server import TOKEN, FakeNode
 from support.snapshot_files import file_of
 
 import holdfast.client

@@ -16,7 +16,7 @@ from typing import Any
 import click
 import pytest
 import yaml
-from support.fake_server import SHARES, TOKEN, FakeCluster, FakeNode
+from support.fakes.fake_server import SHARES, TOKEN, FakeCluster, FakeNode
 
 import holdfast
 from holdfast import installation

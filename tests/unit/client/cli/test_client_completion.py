@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from support.fake_server import TOKEN, FakeNode, Secret
+from support.fakes.fake_server import TOKEN, FakeNode, Secret
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.completion import completers

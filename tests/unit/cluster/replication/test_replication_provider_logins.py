@@ -7,7 +7,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from jwt.algorithms import RSAAlgorithm
-from support.google_cloud import google_cloud
+from support.fakes.google_cloud import google_cloud
 from support.samples.gcp import ENGINE
 from support.virtual.clusters import primary_and_secondary
 from support.virtual.clusters.served import ServedCluster

@@ -6,9 +6,9 @@ import threading
 from typing import Any
 
 import pytest
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.faulty_peers import faulty_peer
 from support.node.core_node import CoreNode
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.auth.kubernetes import KubernetesMethod

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 
 import pytest
-from support.aws_cloud import AwsCloud, aws_cloud
-from support.aws_cloud.iam import ATTACHMENTS
+from support.fakes.aws_cloud import AwsCloud, aws_cloud
+from support.fakes.aws_cloud.iam import ATTACHMENTS
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.node.feature_levels import set_level

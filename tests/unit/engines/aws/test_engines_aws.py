@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from botocore.exceptions import ClientError
-from support.aws_cloud import AwsCloud, aws_cloud
+from support.fakes.aws_cloud import AwsCloud, aws_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.node.feature_levels import set_level

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from support.google_cloud import GoogleCloud, google_cloud
+from support.fakes.google_cloud import GoogleCloud, google_cloud
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.node.feature_levels import set_level

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.acme_client import b64
-from support.dns_server import DnsServer
+from support.fakes.dns_server import DnsServer
 
 from holdfast.engines.pki.acme import validation
 from holdfast.engines.pki.acme.problems import Problem

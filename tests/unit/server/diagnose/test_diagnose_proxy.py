@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.connect_proxy import connect_proxy
-from support.fake_server import three_nodes
+from support.fakes.fake_server import three_nodes
 
 from holdfast.server.diagnose.node_status import ask
 

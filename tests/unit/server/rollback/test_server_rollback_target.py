@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import pytest
-from support.stub_http_server import ReceivedRequest, stub_http_server
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.rollback.target import check_access

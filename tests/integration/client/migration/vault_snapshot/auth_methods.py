@@ -15,12 +15,12 @@ import requests
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from support.client_certificates import Authority, CertificateWithKey
-from support.instance_documents import ACCOUNT, DocumentSigner
-from support.issuer import issuer
+from support.fakes.instance_documents import ACCOUNT, DocumentSigner
+from support.fakes.issuer import issuer
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.samples.engines import KEYTAB
 from support.servers import freeradius
 from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
-from support.stub_http_server import ReceivedRequest, stub_http_server
 from support.vault_snapshots import Api, RaftVault
 
 UNREACHABLE = "http://127.0.0.1:1"

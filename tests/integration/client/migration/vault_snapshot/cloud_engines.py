@@ -9,7 +9,7 @@ from typing import Any
 
 import jwt
 import pytest
-from support.google_cloud import google_cloud
+from support.fakes.google_cloud import google_cloud
 from support.imported_engines import differences, raw_prefix, read_raw, recording_server, write_raw
 from support.samples.gcp import ENGINE, one_key
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
-from support.cloud_kms import CloudKms, cloud_kms
+from support.fakes.cloud_kms import CloudKms, cloud_kms
 from support.node.providers import KEY, ByProcess, binding_of, failure_of
 
 from holdfast.cluster.seal.providers import gcpckms

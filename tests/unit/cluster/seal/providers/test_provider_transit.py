@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import pytest
+from support.fakes.transit_server import TransitServer, transit_server
 from support.node.providers import KEY, binding_of, failure_of
-from support.transit_server import TransitServer, transit_server
 
 from holdfast.cluster.seal.providers import transit
 from holdfast.cluster.seal.providers.contract import Binding, Health, Provider, ProviderError

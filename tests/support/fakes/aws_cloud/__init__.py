@@ -4,7 +4,7 @@ Each behavior names its source. "The model" is the service's description in boto
 frequency of failures are each test's assumptions. It checks a request's access key, but only moto verifies signatures.
 """
 
-from support.aws_cloud.server import AwsCloud, aws_cloud
-from support.aws_cloud.state import ACCOUNT, ENGINE_USER
+from support.fakes.aws_cloud.server import AwsCloud, aws_cloud
+from support.fakes.aws_cloud.state import ACCOUNT, ENGINE_USER
 
 __all__ = ["ACCOUNT", "ENGINE_USER", "AwsCloud", "aws_cloud"]

@@ -3,8 +3,8 @@
 import re
 from typing import Any
 
-from support.google_cloud.discovery import Call
-from support.google_cloud.state import GoogleError, State
+from support.fakes.google_cloud.discovery import Call
+from support.fakes.google_cloud.state import GoogleError, State
 
 
 def _find_policy(state: State, call: Call) -> dict[str, Any]:

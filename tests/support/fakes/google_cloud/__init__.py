@@ -4,7 +4,7 @@ Each behavior names its source. "Discovery" is the API's discovery document in g
 of delays and the frequency of failures are each test's assumptions.
 """
 
-from support.google_cloud.server import GoogleCloud, google_cloud
-from support.google_cloud.state import UNIQUE_ID
+from support.fakes.google_cloud.server import GoogleCloud, google_cloud
+from support.fakes.google_cloud.state import UNIQUE_ID
 
 __all__ = ["UNIQUE_ID", "GoogleCloud", "google_cloud"]

@@ -14,10 +14,10 @@ from urllib.parse import parse_qsl
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
-from support.aws_cloud import iam, sts
-from support.aws_cloud.model import InvalidRequest, parse_call
-from support.aws_cloud.state import ENGINE_USER, AwsError, State, secret_of
-from support.stub_http_server import ReceivedRequest, stub_http_server
+from support.fakes.aws_cloud import iam, sts
+from support.fakes.aws_cloud.model import InvalidRequest, parse_call
+from support.fakes.aws_cloud.state import ENGINE_USER, AwsError, State, secret_of
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 
 _STATUSES = {
     "AccessDenied": 403, "ExpiredToken": 403, "InvalidClientTokenId": 403, "NoSuchEntity": 404, "DeleteConflict": 409,

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from support.issuer import Issuer as Signer
+from support.fakes.issuer import Issuer as Signer
 
 TENANT = "11111111-1111-1111-1111-111111111111"
 SUBJECT = "22222222-2222-2222-2222-222222222222"

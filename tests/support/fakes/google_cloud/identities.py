@@ -6,10 +6,10 @@ import secrets
 from typing import Any
 
 import jwt
-from support.google_cloud.accounts import resolve_account
-from support.google_cloud.discovery import Call
-from support.google_cloud.keys import certificate_pem, signing_key
-from support.google_cloud.state import GoogleError, State
+from support.fakes.google_cloud.accounts import resolve_account
+from support.fakes.google_cloud.discovery import Call
+from support.fakes.google_cloud.keys import certificate_pem, signing_key
+from support.fakes.google_cloud.state import GoogleError, State
 
 _TOKEN_S = 3600
 """The default and maximum lifetime. Source: discovery, GenerateAccessTokenRequest.lifetime."""

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from support.google_cloud import accounts, identities, policies
-from support.google_cloud.discovery import Call, InvalidRequest, parse_call
-from support.google_cloud.keys import certificate_pem, load_key
-from support.google_cloud.state import ZONE, GoogleError, State
+from support.fakes.google_cloud import accounts, identities, policies
+from support.fakes.google_cloud.discovery import Call, InvalidRequest, parse_call
+from support.fakes.google_cloud.keys import certificate_pem, load_key
+from support.fakes.google_cloud.state import ZONE, GoogleError, State
+from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.samples.gcp import ENGINE, credentials, one_key
-from support.stub_http_server import ReceivedRequest, stub_http_server
 
 _HANDLERS = accounts.HANDLERS | identities.HANDLERS | policies.HANDLERS
 """By the end of a method's ID."""

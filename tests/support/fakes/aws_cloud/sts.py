@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from support.aws_cloud.model import InvalidRequest
-from support.aws_cloud.state import ACCOUNT, AwsError, Key, State, secret_of, timestamp
+from support.fakes.aws_cloud.model import InvalidRequest
+from support.fakes.aws_cloud.state import ACCOUNT, AwsError, Key, State, secret_of, timestamp
 
 
 def perform(state: State, caller: Key, action: str, parameters: dict[str, Any]) -> Any:

@@ -2,8 +2,8 @@
 
 from typing import Any, NamedTuple
 
-from support.aws_cloud.model import InvalidRequest
-from support.aws_cloud.state import AwsError, Key, Principal, State, secret_of, timestamp
+from support.fakes.aws_cloud.model import InvalidRequest
+from support.fakes.aws_cloud.state import AwsError, Key, Principal, State, secret_of, timestamp
 
 _KEYS_MAX = 2
 """Source: IAM's page "Manage access keys for IAM users"."""

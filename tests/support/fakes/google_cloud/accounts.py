@@ -9,9 +9,9 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, pkcs12
-from support.google_cloud.discovery import Call, InvalidRequest
-from support.google_cloud.keys import certificate_pem, private_pem, public_pem
-from support.google_cloud.state import GoogleError, State
+from support.fakes.google_cloud.discovery import Call, InvalidRequest
+from support.fakes.google_cloud.keys import certificate_pem, private_pem, public_pem
+from support.fakes.google_cloud.state import GoogleError, State
 
 _KEYS_MAX = 10
 """Source: IAM's page "Quotas and limits"."""

@@ -1,0 +1,1 @@
+"""Fakes of other systems, on loopback. Real servers are in `../servers`."""
