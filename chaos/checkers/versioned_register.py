@@ -4,7 +4,7 @@ In KV v2 every write returns its version and every read returns the version it s
 version v follows version v - 1. It remains to check that this order is consistent with real time, and that each version
 that no client observed can be attributed to a write with an unknown outcome. Values are unique.
 
-Without versions the problem is NP-complete (Gibbons and Korach 1997); `tests/support/linearizability.py`
+Without versions the problem is NP-complete (Gibbons and Korach 1997); `tests/support/models/linearizability.py`
 implements that search.
 """
 

@@ -2,7 +2,7 @@
 
 Rules from several policies on the same pattern are merged: capabilities and parameters add up, the smaller wrapping
 limit wins, and one `deny` overrides everything. Only the most specific matching pattern then applies. The semantics
-follow Vault's vault/acl.go; `tests/support/naive_policy.py` is a slow reference implementation.
+follow Vault's vault/acl.go; `tests/support/models/naive_policy.py` is a slow reference implementation.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 import structlog
-from support.linearizability import Kind
+from support.models.linearizability import Kind
 from support.virtual.raft_simulation import LONG_GRACE_S, SimulationRun
 from support.virtual.sim import runs as sim_runs
 

@@ -1,7 +1,7 @@
 """Concurrent administrative requests have the result of some serial order."""
 
 import pytest
-from support.serial_order import WORKLOADS, first_violation, never_successful
+from support.models.serial_order import WORKLOADS, first_violation, never_successful
 
 from holdfast.storage.transaction import Transaction
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
-from support.lease_bound import Ended, Led, lateness
+from support.models.lease_bound import Ended, Led, lateness
 from support.processes.command import Holdfast
 from support.processes.lease_holders import Holders, LeaderWatch
 from support.processes.running import Running, eventually, own_cluster, with_leases

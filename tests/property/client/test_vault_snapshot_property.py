@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from hypothesis import given
 from hypothesis import strategies as st
 from support.generated_snapshots import open_generated
-from support.gf256_reference import evaluate
+from support.models.gf256_reference import evaluate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.benchmarks.vault_snapshot.writer import encode_message, encode_varint, pack_archive

@@ -11,7 +11,7 @@ from typing import Any
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
-from support.naive_identity import Group, NaiveIdentity, Refused, Somebody
+from support.models.naive_identity import Group, NaiveIdentity, Refused, Somebody
 from support.node.core_node import CoreNode
 from support.pytest_plugins.examples import examples
 

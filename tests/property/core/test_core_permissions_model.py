@@ -20,8 +20,8 @@ import pytest
 from hypothesis import HealthCheck, Phase, event, note, settings
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 from structlog.testing import capture_logs
-from support.naive_permissions import Rules, Token
-from support.naive_system import ANY, Model
+from support.models.naive_permissions import Rules, Token
+from support.models.naive_system import ANY, Model
 from support.node.core_node import CoreNode
 from support.other_engines import DoorMethod, NotesEngine
 from support.pytest_plugins.examples import examples

@@ -5,7 +5,7 @@ from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support import naive_policy
+from support.models import naive_policy
 
 from holdfast.core.policy.acl import AccessRequest, Acl
 from holdfast.core.policy.patterns import Trie, priority

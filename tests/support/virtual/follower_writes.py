@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from support.linearizability import Kind, Operation, linearizable
+from support.models.linearizability import Kind, Operation, linearizable
 from support.virtual.replication_sim.cluster import Cluster
 from support.virtual.replication_sim.database import Database
 from support.virtual.replication_sim.environment import Trace

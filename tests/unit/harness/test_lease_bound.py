@@ -1,6 +1,6 @@
 """The lease expiry bound on synthetic runs, to show that the integration test's assertion can fail."""
 
-from support.lease_bound import SOON_S, Ended, Led, lateness
+from support.models.lease_bound import SOON_S, Ended, Led, lateness
 
 
 def test_time_without_leader_is_not_counted() -> None:

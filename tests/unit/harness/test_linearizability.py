@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.linearizability import Kind, Operation, linearizable
+from support.models.linearizability import Kind, Operation, linearizable
 from support.pytest_plugins.examples import examples
 
 

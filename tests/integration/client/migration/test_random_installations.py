@@ -20,9 +20,9 @@ import pytest
 import yaml
 from support.installations.installation import Installation, server_settings
 from support.installations.traffic import Results, Sent
+from support.models.rollback_model import Credential, Model, set_up
 from support.processes.command import Holdfast, holdfastd, run_cli
 from support.processes.running import Running, configured, running_cluster
-from support.rollback_model import Credential, Model, set_up
 from support.rollbacks import SavedCluster
 from support.servers.postgres import postgres
 from support.vault_snapshots import Api, RaftVault

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 from integration.client.migration.test_cutover import Balancer, run
+from support.models.rollback_model import ENGINE_USER, Credential, Model, set_up
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.rollback_model import ENGINE_USER, Credential, Model, set_up
 from support.rollbacks import SavedCluster, cut_over
 from support.servers.postgres import postgres
 from support.servers.vault_server import vault_command

@@ -2,7 +2,7 @@
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support import gf256_reference as reference
+from support.models import gf256_reference as reference
 from support.node.seal_managers import stream
 from support.pytest_plugins.examples import examples
 

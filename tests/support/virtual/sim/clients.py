@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from support.linearizability import Kind, Operation
+from support.models.linearizability import Kind, Operation
 from support.virtual.raft_world import Queue, World
 from support.virtual.sim.checks import PACE, Violation
 from support.virtual.sim.front import Found, Front, unless_fatal

@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from support.linearizability import Kind, Operation, Undecided, linearizable
+from support.models.linearizability import Kind, Operation, Undecided, linearizable
 from support.virtual.sim.checks import WINDOW_MS, Violation
 from support.virtual.sim.checks import Applied as AppliedLog
 from support.virtual.sim.clients import KEYS, REGISTERS, Clients, Write

@@ -3,7 +3,7 @@
 import itertools
 
 import pytest
-from support import gf256_reference as reference
+from support.models import gf256_reference as reference
 from support.node.seal_managers import stream
 
 from holdfast.cluster.seal.shamir import combine, inverse, multiply, split

@@ -10,8 +10,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from support import naive_policy
-from support.naive_permissions import Entity, Gate, Mount, Path, Records, Rules, Space, Token
+from support.models import naive_policy
+from support.models.naive_permissions import Entity, Gate, Mount, Path, Records, Rules, Space, Token
 from support.other_engines import LOGIN_S
 
 from holdfast.proto.errors import (

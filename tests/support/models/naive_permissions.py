@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from support import naive_policy
+from support.models import naive_policy
 
 from holdfast.proto.errors import (
     FailedPrecondition,

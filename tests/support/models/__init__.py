@@ -1,0 +1,1 @@
+"""Reference models and checkers: simple definitions against which tests compare the product."""
