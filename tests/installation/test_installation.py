@@ -175,7 +175,7 @@ def test_the_newest_python_runs_a_node_and_verifies_certificates_the_same_way(
     )
     with newest.development_node() as variables:
         assert newest.puts_and_gets(variables)
-    done = newest.run("python", "-m", "support.tls_clients", variables={"PYTHONPATH": str(ROOT / "tests")})
+    done = newest.run("python", "-m", "support.network.tls_clients", variables={"PYTHONPATH": str(ROOT / "tests")})
     assert done.returncode == 0, done.stderr
 
 

@@ -18,10 +18,10 @@ from urllib.parse import urlsplit
 
 import requests
 from support.fakes.managed_identity import Issuer, identity_endpoint
+from support.network.relay import RecordingRelay
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import ROOT, require
-from support.relay import RecordingRelay
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from support.connect_proxy import SILENT, ConnectProxy, connect_proxy
+from support.network.connect_proxy import SILENT, ConnectProxy, connect_proxy
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, eventually, running_cluster
 

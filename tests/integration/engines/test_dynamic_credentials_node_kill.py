@@ -12,8 +12,8 @@ import ldap3
 import pytest
 import requests
 from support.fakes.google_cloud import google_cloud
+from support.network.response_dropping_relay import ResponseDroppingRelay
 from support.processes.running import DEADLINE_S, eventually, running_cluster
-from support.response_dropping_relay import ResponseDroppingRelay
 from support.samples.aws import POLICY
 from support.samples.kubernetes import RULES
 from support.samples.ldap import CREATION, DELETION

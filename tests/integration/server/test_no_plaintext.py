@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from support.network.relay import RecordingRelay
 from support.processes.running import Running, read_files, running_cluster
-from support.relay import RecordingRelay
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster

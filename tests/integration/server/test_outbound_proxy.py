@@ -3,8 +3,8 @@
 from collections.abc import Callable
 
 import pytest
-from support.connect_proxy import connect_proxy
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.network.connect_proxy import connect_proxy
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import configured, eventually, running_cluster
 

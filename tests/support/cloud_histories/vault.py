@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from support.cloud_histories.product import Reply
-from support.connect_proxy import connect_proxy
 from support.fakes.google_cloud import GoogleCloud
 from support.fakes.stub_http_server import stub_http_server
+from support.network.connect_proxy import connect_proxy
 from support.servers.vault_server import TOKEN, VaultServer, vault_server
 
 from holdfast.server.certificates.pki import create_ca, issue_node

@@ -142,7 +142,7 @@ class Node:
             raise CallFailed(f"{path}: {error}") from None
 
     async def ask(self, operation: str, path: str, data: Any = None, token: str | None = None, **_: Any) -> Any:
-        """Like `CoreNode.ask`, so that the cases of `support.integrations` work."""
+        """Like `CoreNode.ask`, so that the cases of `support.network.integrations` work."""
         response = await self.send(operation, path, data, token)
         if response.status >= 300:
             raise CallFailed(f"{path}: {response.status} {response.body.decode()}")

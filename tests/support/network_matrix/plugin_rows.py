@@ -1,4 +1,4 @@
-"""The rows of auth methods and secrets engines, generated from the cases of `support.integrations`."""
+"""The rows of auth methods and secrets engines, generated from the cases of `support.network.integrations`."""
 
 import functools
 import os
@@ -6,9 +6,9 @@ import secrets
 from dataclasses import dataclass, replace
 from typing import Any
 
-from support import integrations
 from support.acme_client import AcmeClient
-from support.integrations import CASES, Case
+from support.network import integrations
+from support.network.integrations import CASES, Case
 from support.network_matrix.cells import Call, Cell, Row
 from support.network_matrix.network import LOOPBACK
 from support.network_matrix.nodes import CallFailed, Node, retry

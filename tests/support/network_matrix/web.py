@@ -1,4 +1,4 @@
-"""One keep-alive HTTP server for all rows. Beyond `support.integrations`, it mocks S3 and three key services."""
+"""One keep-alive HTTP server for all rows. Beyond `support.network.integrations`, it mocks S3 and three key services."""
 
 import asyncio
 import contextlib
@@ -10,7 +10,7 @@ from typing import Any
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 from support.fakes.stub_http_server import ReceivedRequest
-from support.integrations import answer_http
+from support.network.integrations import answer_http
 from support.network_matrix.network import LOOPBACK, Authority, serve_datagrams
 
 HTTP_PORT = 80

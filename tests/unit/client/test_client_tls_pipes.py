@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
-from support.connect_proxy import connect_proxy
 from support.fakes.fake_server import TOKEN, FakeNode
+from support.network.connect_proxy import connect_proxy
 
 from holdfast.client import Client, ClientConfig
 

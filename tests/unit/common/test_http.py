@@ -12,7 +12,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from support.tls_clients import cases
+from support.network.tls_clients import cases
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.common import http, proxy

@@ -12,7 +12,7 @@ from types import SimpleNamespace
 import grpc
 import pytest
 from support.fakes.stub_http_server import stub_http_server
-from support.names import NAME, NameServer, silent_address
+from support.network.names import NAME, NameServer, silent_address
 from urllib3 import ProxyManager
 from urllib3.connection import HTTPConnection
 from urllib3.exceptions import ProxyError

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from support.database_certificates import Certificates
-from support.tls_clients import CLIENTS, deviations
+from support.network.tls_clients import CLIENTS, deviations
 
 from holdfast.common.tls import client_context
 

@@ -3,7 +3,7 @@
 import re
 
 import pytest
-from support.integrations import SELF_CONTAINED
+from support.network.integrations import SELF_CONTAINED
 from support.network_matrix.nodes import HOLDFAST, VAULT
 from support.network_matrix.run import ROWS, Condition, is_acceptable
 from support.pytest_plugins.prerequisites import ROOT

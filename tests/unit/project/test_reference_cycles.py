@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
 
 import pytest
+from support.network.peers import PATIENCE_S, Certs, cluster, eventually
 from support.node.core_node import CoreNode
-from support.peers import PATIENCE_S, Certs, cluster, eventually
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.core.pipeline.shield import Shield

@@ -1,8 +1,8 @@
 """A failing destination in `holdfast operator capacity` and in the metrics of a real node."""
 
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
-from support.faulty_peers import faulty_peer
-from support.integrations import answer_http
+from support.network.faulty_peers import faulty_peer
+from support.network.integrations import answer_http
 from support.processes.command import Holdfast
 from support.processes.running import configured, eventually, running_cluster
 

@@ -11,8 +11,8 @@ from typing import Any
 from urllib.parse import urlsplit
 
 import pytest
-from support.faulty_peers import faulty_peer, faulty_udp_peer
-from support.integrations import directory
+from support.network.faulty_peers import faulty_peer, faulty_udp_peer
+from support.network.integrations import directory
 from support.node.core_node import CoreNode
 from support.node.engines import database_node
 from support.servers.postgres import Postgres, postgres

@@ -15,9 +15,9 @@ from typing import Any
 import psycopg
 import pytest
 from support.aws_clients import AwsAccount, RotationFunction
+from support.network.response_dropping_relay import ResponseDroppingRelay
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import DEADLINE_S, Running, eventually, running_cluster
-from support.response_dropping_relay import ResponseDroppingRelay
 from support.servers.postgres import ADMIN, PASSWORD, Postgres, postgres
 
 from holdfast.client.local.node import LocalNode

@@ -19,7 +19,7 @@ from unittest import mock
 import pytest
 from cryptography import x509
 from support.client_certificates import Authority
-from support.peers import closed_port
+from support.network.peers import closed_port
 from support.processes.running import eventually
 
 from holdfast.client.agent.proxy import disconnects, lease_cache, server

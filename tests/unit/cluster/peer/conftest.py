@@ -3,7 +3,7 @@
 import inspect
 
 import pytest
-from support.peers import LOOPS, Certs, run
+from support.network.peers import LOOPS, Certs, run
 
 
 @pytest.fixture(scope="session")

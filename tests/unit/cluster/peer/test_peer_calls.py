@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 from structlog.testing import capture_logs
-from support.peers import (
+from support.network.peers import (
     Certs,
     Node,
     RawPeerConnection,

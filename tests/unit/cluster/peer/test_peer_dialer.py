@@ -6,7 +6,7 @@ import socket
 import ssl
 from typing import Any
 
-from support.peers import PATIENCE_S, Certs, patient
+from support.network.peers import PATIENCE_S, Certs, patient
 
 from holdfast.cluster.peer.dialer import Dialer
 from holdfast.cluster.peer.session import Session, accept_any_lineage

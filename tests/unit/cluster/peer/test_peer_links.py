@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from support.peers import (
+from support.network.peers import (
     Certs,
     RawPeerConnection,
     closed_port,

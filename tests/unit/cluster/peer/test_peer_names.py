@@ -4,8 +4,8 @@ import socket
 from collections.abc import Iterator
 
 import pytest
-from support.names import NAME, NameServer, silent_address
-from support.peers import Certs, Node, eventually, node, patient
+from support.network.names import NAME, NameServer, silent_address
+from support.network.peers import Certs, Node, eventually, node, patient
 
 from holdfast.cluster.peer.dialer import DialFailed
 

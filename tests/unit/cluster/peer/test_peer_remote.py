@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 import pytest
-from support.peers import Certs, Node, eventually, node
+from support.network.peers import Certs, Node, eventually, node
 
 from holdfast.cluster.peer.remote import RemoteCluster
 from holdfast.cluster.peer.tls import PeerTls, certificates, fingerprints

@@ -9,7 +9,18 @@ from pathlib import Path
 
 import pytest
 from structlog.testing import capture_logs
-from support.peers import Certs, Node, RawPeerConnection, cluster, eventually, impostor, node, patient, run, stranger
+from support.network.peers import (
+    Certs,
+    Node,
+    RawPeerConnection,
+    cluster,
+    eventually,
+    impostor,
+    node,
+    patient,
+    run,
+    stranger,
+)
 
 from holdfast.cluster.peer.frames import CALL_FRAME_BYTES_MAX, RAFT_FRAME_BYTES_MAX
 from holdfast.cluster.peer.session import Opening

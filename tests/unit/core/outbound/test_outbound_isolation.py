@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
-from support.faulty_peers import faulty_peer
+from support.network.faulty_peers import faulty_peer
 from support.node.core_node import CoreNode
 
 from holdfast.auth.common.http_client import fetch

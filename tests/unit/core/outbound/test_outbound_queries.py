@@ -11,7 +11,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
-from support.connect_proxy import connect_proxy
+from support.network.connect_proxy import connect_proxy
 from support.node.core_node import CoreNode
 
 from holdfast.auth.kubernetes import KubernetesMethod

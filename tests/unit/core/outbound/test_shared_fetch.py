@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 from support.fakes.stub_http_server import stub_http_server
-from support.faulty_peers import faulty_peer
+from support.network.faulty_peers import faulty_peer
 
 from holdfast.auth.common.http_client import fetch
 from holdfast.core.outbound.caller import calling_for, current_caller

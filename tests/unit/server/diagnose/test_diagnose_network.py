@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
-from support.peers import Certs, closed_port, eventually, node, run
+from support.network.peers import Certs, closed_port, eventually, node, run
 
 from holdfast.cluster.peer.tls import Kind, load_contexts
 from holdfast.server.certificates.pki import create_ca, issue_node

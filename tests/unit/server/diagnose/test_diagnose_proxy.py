@@ -4,8 +4,8 @@ import time
 from pathlib import Path
 
 import pytest
-from support.connect_proxy import connect_proxy
 from support.fakes.fake_server import three_nodes
+from support.network.connect_proxy import connect_proxy
 
 from holdfast.server.diagnose.node_status import ask
 

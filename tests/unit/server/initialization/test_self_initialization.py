@@ -10,8 +10,8 @@ from typing import Any
 
 import pysequoia
 import pytest
+from support.network.peers import PATIENCE_S, patient
 from support.node.self_initializing import HOLDER, PUBLIC_KEY, REQUESTS, avoid_slow_work, new_nodes
-from support.peers import PATIENCE_S, patient
 
 from holdfast.client.snapshot_files import read_unseal_keys
 from holdfast.cluster.raft.autopilot import Autopilot

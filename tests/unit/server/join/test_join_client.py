@@ -9,7 +9,7 @@ from pathlib import Path
 import grpc
 import pytest
 from cryptography import x509
-from support.names import NAME, NameServer
+from support.network.names import NAME, NameServer
 
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.v1 import join_pb2 as pb

@@ -12,7 +12,7 @@ import pytest
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from support.peers import PATIENCE_S, patient
+from support.network.peers import PATIENCE_S, patient
 
 from holdfast.client.local.node import free_ports
 from holdfast.cluster.peer.settings import PeerLimits

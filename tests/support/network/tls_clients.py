@@ -1,6 +1,6 @@
 """Checks how each outbound TLS client handles valid and invalid certificates on loopback.
 
-It needs only a node's dependencies, so that another Python can run it: `python -m support.tls_clients` prints
+It needs only a node's dependencies, so that another Python can run it: `python -m support.network.tls_clients` prints
 `deviations()` and exits with 1 if there are any.
 """
 

@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from support.client_certificates import DAY, Authority
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
-from support.integrations import TIMEOUT_S, Mount, answer_http
+from support.network.integrations import TIMEOUT_S, Mount, answer_http
 from support.samples.gcp import credentials
 
 from holdfast.auth.common.jwt_keys import FRESH_S

@@ -1,4 +1,4 @@
-"""Measure the peer network between two processes on loopback: `python tests/support/measure_peers.py [asyncio|uvloop]`.
+"""Measure the peer network between two processes on loopback: `python tests/support/network/measure_peers.py [asyncio|uvloop]`.
 
 Prints messages a second for 256-byte Raft messages, sent in bursts as a leader does, and the round trip of a call.
 """
@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 import structlog
-from support.peers import LOOPS, Certs, eventually
+from support.network.peers import LOOPS, Certs, eventually
 
 from holdfast.cluster.peer.network import PeerNetwork
 

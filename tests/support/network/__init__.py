@@ -1,0 +1,1 @@
+"""Connections on loopback, and ways to observe and impair them."""
