@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from support.azure_applications import Deployment
+from support.clients.azure_applications import Deployment
 from support.pytest_plugins.prerequisites import ROOT, require
 
 VAULT = "--vault-name production-kv"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from support.azure_applications import FAILOVERS, PROGRAMS, Deployment, check_continuity
+from support.clients.azure_applications import FAILOVERS, PROGRAMS, Deployment, check_continuity
 from support.pytest_plugins.prerequisites import require
 
 

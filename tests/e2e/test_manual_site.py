@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect, sync_playwright
-from support.browser import CHROMIUM_FLAGS, DESKTOP
+from support.clients.browser import CHROMIUM_FLAGS, DESKTOP
 from support.pytest_plugins.prerequisites import require
 
 pytestmark = pytest.mark.slow

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import BrowserContext, Page, expect, sync_playwright
-from support.browser import CHROMIUM_FLAGS, DESKTOP, KEEP_ANNOUNCEMENTS, Api, Ui
+from support.clients.browser import CHROMIUM_FLAGS, DESKTOP, KEEP_ANNOUNCEMENTS, Api, Ui
 from support.processes.fork_server import ForkServer, extend_election_timeouts
 from support.processes.running import DEADLINE_S, Running, running_cluster
 from support.pytest_plugins.prerequisites import require

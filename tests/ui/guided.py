@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import urljoin
 
 from playwright.sync_api import Locator, expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.servers.postgres import Postgres
 
 SPECIAL_TEXT = """@é 'a' "b" $(c) `d` ${e} $${f} %{g} %%{h} \\n, #;"""

@@ -2,7 +2,7 @@
 
 import pytest
 from playwright.sync_api import expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 
 RULES = """# The billing service.
 path "secret/data/billing/*" {

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 from playwright.sync_api import expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.processes.running import Running, running_cluster
 
 POLICY = """path "ledger/data/*" {

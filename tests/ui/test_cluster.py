@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configured, eventually, running_cluster
 

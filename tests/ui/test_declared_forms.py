@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 from support import plugins
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.processes.running import configured, eventually, running_cluster
 
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 
 
 def test_engine_enable_tune_and_disable(ui: Ui, api: Api) -> None:

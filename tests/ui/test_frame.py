@@ -4,7 +4,7 @@ import re
 
 import pytest
 from playwright.sync_api import Response, expect
-from support.browser import PHONE, Api, Ui
+from support.clients.browser import PHONE, Api, Ui
 
 FIRST_LOAD_BYTES_MAX = 300_000
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from cryptography import x509
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.fakes.issuer import issuer
 from support.servers.kube_server import ADMIN as REVIEWER_TOKEN
 from support.servers.kube_server import kube_server

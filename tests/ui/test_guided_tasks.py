@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.hashes import SHA1
 from cryptography.hazmat.primitives.twofactor.totp import TOTP
 from cryptography.x509.verification import PolicyBuilder, Store
 from playwright.sync_api import Route, expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.fakes.issuer import issuer
 from support.servers.postgres import postgres
 

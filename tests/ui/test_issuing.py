@@ -8,7 +8,7 @@ import psycopg
 import pytest
 from cryptography import x509
 from playwright.sync_api import expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.servers.postgres import CREATION, postgres
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 from playwright.sync_api import expect
-from support.browser import Ui
+from support.clients.browser import Ui
 
 
 @pytest.mark.exhaustive

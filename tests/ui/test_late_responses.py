@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 
 from .guided import CA_INPUTS, Guided
 

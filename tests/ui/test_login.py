@@ -8,7 +8,7 @@ from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit
 
 import pytest
 from playwright.sync_api import Page, Route, expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.fakes.issuer import issuer
 from support.processes.running import eventually, started_cluster
 from support.servers import slapd

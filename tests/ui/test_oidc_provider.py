@@ -15,7 +15,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 import yaml
 from playwright.sync_api import Route, expect
-from support.browser import CHROMIUM_FLAGS, Api, Ui
+from support.clients.browser import CHROMIUM_FLAGS, Api, Ui
 from support.fakes.issuer import issuer
 from support.fakes.relying_party import RelyingParty, load_balancer
 from support.fakes.stub_http_server import stub_http_server

@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pytest
 from playwright.sync_api import Locator, Route, expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.fakes.issuer import issuer
 from support.node.kv import list_rule, rule
 from support.processes.command import Holdfast

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 from playwright.sync_api import Locator, Route, expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.node.kv import list_rule, rule
 from support.processes.running import eventually
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
-from support.browser import Api, Ui
+from support.clients.browser import Api, Ui
 from support.network.faulty_peers import faulty_peer
 from support.processes.running import Running, eventually, running_cluster
 

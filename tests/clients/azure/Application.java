@@ -8,7 +8,7 @@ import com.azure.security.keyvault.secrets.SecretClientBuilder;
 import java.util.HexFormat;
 import java.util.Scanner;
 
-/** An application of Azure's Java SDKs. See tests/support/azure_applications.py for its input and output. */
+/** An application of Azure's Java SDKs. See tests/support/clients/azure_applications.py for its input and output. */
 public class Application {
     public static void main(String[] arguments) {
         var output = System.out;

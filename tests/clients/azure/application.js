@@ -1,4 +1,4 @@
-// An application of Azure's JavaScript SDKs. See tests/support/azure_applications.py for its input and output.
+// An application of Azure's JavaScript SDKs. See tests/support/clients/azure_applications.py for its input and output.
 import { createInterface } from "node:readline";
 import { EnvironmentCredential, ManagedIdentityCredential } from "@azure/identity";
 import { CertificateClient } from "@azure/keyvault-certificates";

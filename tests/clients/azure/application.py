@@ -1,4 +1,4 @@
-"""An application of Azure's Python SDKs. See tests/support/azure_applications.py for its input and output."""
+"""An application of Azure's Python SDKs. See tests/support/clients/azure_applications.py for its input and output."""
 
 import os
 import sys

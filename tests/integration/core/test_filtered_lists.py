@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.hvac_clients import hvac_client
+from support.clients.hvac_clients import hvac_client
 from support.processes.command import Holdfast
 from support.processes.running import configured, running_cluster
 from support.servers.vault_server import vault_command

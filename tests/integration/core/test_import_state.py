@@ -6,7 +6,7 @@ import urllib.request
 
 import pytest
 from botocore.exceptions import ClientError
-from support.aws_clients import POLICY, AwsAccount
+from support.clients.aws_clients import POLICY, AwsAccount
 from support.processes.command import Holdfast, holdfastd
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configure, eventually, running_cluster

@@ -10,8 +10,8 @@ from pathlib import Path
 import hvac
 import pytest
 from cryptography import x509
+from support.clients.hvac_clients import hvac_client
 from support.fakes.dns_server import DnsServer
-from support.hvac_clients import hvac_client
 from support.processes.http_node import Node
 from support.processes.running import Running, eventually
 from support.pytest_plugins.prerequisites import require

@@ -9,8 +9,8 @@ from typing import Any
 
 import hvac
 import pytest
+from support.clients.hvac_clients import hvac_client
 from support.fakes.google_cloud import google_cloud
-from support.hvac_clients import hvac_client
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually
 from support.samples.gcp import BINDINGS

@@ -9,9 +9,9 @@ from typing import Any
 import hvac
 import pytest
 from azure.keyvault.secrets import SecretClient
-from support.aws_clients import POLICY, AwsAccount
-from support.azure_clients import AzureClients
-from support.hvac_clients import hvac_client
+from support.clients.aws_clients import POLICY, AwsAccount
+from support.clients.azure_clients import AzureClients
+from support.clients.hvac_clients import hvac_client
 from support.processes.command import Holdfast
 from support.processes.running import Running, configured, eventually, own_cluster, running_cluster
 from support.servers.vault_server import vault_server

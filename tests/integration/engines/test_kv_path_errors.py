@@ -1,7 +1,7 @@
 """Errors for a KV path that is spelled for another interface."""
 
 import pytest
-from support.hvac_clients import hvac_client
+from support.clients.hvac_clients import hvac_client
 from support.processes.command import Holdfast
 from support.processes.running import Running, own_cluster
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import hvac
 import pytest
-from support.hvac_clients import hvac_client
+from support.clients.hvac_clients import hvac_client
 from support.processes.running import Running, eventually
 from support.pytest_plugins.prerequisites import require
 

@@ -14,10 +14,10 @@ import grpc
 import pytest
 import yaml
 from support.client_certificates import Authority
+from support.clients.websocket_client import open_websocket
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.websocket_client import open_websocket
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LOOPBACK, free_ports

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.hvac_clients import hvac_client
+from support.clients.hvac_clients import hvac_client
 from support.processes.running import Running, eventually, eventually_passes, own_cluster
 
 from holdfast.client import Client, errors

@@ -11,8 +11,8 @@ from typing import Any
 from urllib.parse import urlencode, urlsplit
 
 import pytest
-from support.azure_in_process import Azure
-from support.boto3_in_process import boto3_client
+from support.clients.azure_in_process import Azure
+from support.clients.boto3_in_process import boto3_client
 from support.node.gateway import vault_raw_response
 from support.node.kv import KvNode, list_rule, rule
 

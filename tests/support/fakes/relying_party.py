@@ -14,7 +14,7 @@ from authlib.integrations.requests_client import OAuth2Session
 from authlib.oidc.core import CodeIDToken
 from joserfc import jwt
 from joserfc.jwk import KeySet
-from support.browser import Ui
+from support.clients.browser import Ui
 from support.processes.running import DEADLINE_S, Running
 from support.pytest_plugins.prerequisites import require
 

@@ -6,7 +6,7 @@ import secrets
 from dataclasses import dataclass, replace
 from typing import Any
 
-from support.acme_client import AcmeClient
+from support.clients.acme_client import AcmeClient
 from support.network import integrations
 from support.network.integrations import CASES, Case
 from support.network_matrix.cells import Call, Cell, Row

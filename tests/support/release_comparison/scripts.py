@@ -6,7 +6,7 @@ A step's path begins with a slash for Azure's API. Its operation may also be an 
 from collections.abc import Iterator
 from typing import Any
 
-from support.aws_clients import POLICY
+from support.clients.aws_clients import POLICY
 from support.histories.dice import ADDRESSES, DURATIONS, Dice
 from support.histories.history import RULES
 from support.histories.methods import ROLES

@@ -11,12 +11,12 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key, pkcs12
+from support.clients.websocket_client import open_websocket
 from support.processes.http_node import Node
 from support.processes.running import eventually
 from support.released import ca_hierarchy, level_4, transit_keys
 from support.released.level_2 import PLAIN
 from support.released.state import FIRST_EXPIRY_S
-from support.websocket_client import open_websocket
 
 AZURE_DOMAIN = "vault.example.com"
 """The audience of the archive's bearer tokens. It is used only in the Host header."""

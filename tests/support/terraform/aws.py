@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from support.aws_clients import POLICY, REGION, AwsAccount
+from support.clients.aws_clients import POLICY, REGION, AwsAccount
 from support.processes.running import configured, running_cluster
 from support.pytest_plugins.prerequisites import ROOT, require
 from support.terraform.__main__ import isolate

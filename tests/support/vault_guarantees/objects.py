@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from support.azure_in_process import Azure
+from support.clients.azure_in_process import Azure
 from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import HoldfastError

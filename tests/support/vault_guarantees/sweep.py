@@ -7,8 +7,8 @@ from typing import Any, Self
 
 from botocore import xform_name
 from botocore.exceptions import ClientError
-from support.azure_in_process import Azure
-from support.boto3_in_process import boto3_client
+from support.clients.azure_in_process import Azure
+from support.clients.boto3_in_process import boto3_client
 from support.node.attention import edit_mount
 from support.node.core_node import CoreNode
 from support.node.jobs import LeaderJobs

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from botocore.exceptions import ClientError
-from support.boto3_in_process import boto3_client
+from support.clients.boto3_in_process import boto3_client
 from support.node.core_node import CoreNode
 from support.node.gateway import Meter, vault_raw_response
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from support.boto3_in_process import boto3_client
+from support.clients.boto3_in_process import boto3_client
 from support.node.core_node import CoreNode, RecordingAuditDevice
 from support.node.gateway import Meter, vault_raw_response
 from support.node.local_consensus import Fault, LocalConsensus

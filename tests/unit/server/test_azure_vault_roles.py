@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.azure_in_process import Azure, new_vault
+from support.clients.azure_in_process import Azure, new_vault
 
 from holdfast.gateways.azure.config import AzureConfig
 from holdfast.proto.errors import PermissionDenied

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from azure.core.credentials import AccessToken
 from azure.keyvault.secrets import SecretClient
-from support.azure_clients import AzureClients
+from support.clients.azure_clients import AzureClients
 from support.fakes.key_vault import TOKEN, KeyVault, key_vault
 from support.processes.command import Holdfast
 from support.processes.running import Running

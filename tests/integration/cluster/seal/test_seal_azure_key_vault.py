@@ -6,7 +6,7 @@ from pathlib import Path
 import msgspec
 import pytest
 from azure.keyvault.keys import KeyClient
-from support.azure_clients import AzureClients
+from support.clients.azure_clients import AzureClients
 from support.node.providers import KEY, ByProcess, binding_of, failure_of
 from support.processes.running import Running, configured, eventually, running_cluster
 

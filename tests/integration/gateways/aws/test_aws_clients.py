@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from aws_secretsmanager_caching import SecretCache
 from botocore.exceptions import ClientError
-from support.aws_clients import POLICY, AwsAccount, RotationFunction
+from support.clients.aws_clients import POLICY, AwsAccount, RotationFunction
 from support.processes.running import Running, eventually
 from support.pytest_plugins.prerequisites import require
 

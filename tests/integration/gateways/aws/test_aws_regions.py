@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import yaml
 from botocore.exceptions import BotoCoreError, ClientError
-from support.aws_clients import REGION, AwsAccount
+from support.clients.aws_clients import REGION, AwsAccount
 from support.processes.running import Running, configured, eventually, running_cluster
 
 from holdfast.client.local import LocalCluster

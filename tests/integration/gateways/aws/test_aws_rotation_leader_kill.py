@@ -14,7 +14,7 @@ from typing import Any
 
 import psycopg
 import pytest
-from support.aws_clients import AwsAccount, RotationFunction
+from support.clients.aws_clients import AwsAccount, RotationFunction
 from support.network.response_dropping_relay import ResponseDroppingRelay
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import DEADLINE_S, Running, eventually, running_cluster

@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
     pkcs12,
 )
-from support.azure_clients import AzureClients
+from support.clients.azure_clients import AzureClients
 from support.processes.running import Running
 
 POLICY = """

@@ -23,7 +23,7 @@ from azure.keyvault.keys.crypto import (
 )
 from azure.keyvault.secrets import SecretClient
 from cryptography.hazmat.primitives.asymmetric import rsa
-from support.azure_clients import AzureClients
+from support.clients.azure_clients import AzureClients
 from support.processes.running import Running, eventually
 from support.pytest_plugins.prerequisites import require
 

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.azure_applications import PROGRAMS, Deployment, check_continuity
+from support.clients.azure_applications import PROGRAMS, Deployment, check_continuity
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600), pytest.mark.requires("namespaces", "ip")]
 

@@ -11,7 +11,7 @@ from azure.keyvault.keys import JsonWebKey, KeyClient, KeyType
 from azure.keyvault.keys.crypto import CryptographyClient, EncryptionAlgorithm, KeyWrapAlgorithm, SignatureAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from support.azure_clients import AzureClients
+from support.clients.azure_clients import AzureClients
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, running_cluster
 from support.servers.softhsm import PIN, SoftHsm, make_softhsm

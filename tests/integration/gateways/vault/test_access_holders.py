@@ -15,11 +15,11 @@ from itertools import islice
 from typing import Any
 
 import pytest
+from support.clients.websocket_client import open_websocket
 from support.node.subscriptions import SUBSCRIBE, grant
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configure, eventually, running_cluster
 from support.processes.vault_process import run_vault
-from support.websocket_client import open_websocket
 
 from holdfast.client import CachedKv
 from holdfast.client.cache.entries import Key

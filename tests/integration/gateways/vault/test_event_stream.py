@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from support.clients.websocket_client import WebSocketClient, open_websocket
 from support.node.subscriptions import SUBSCRIBE, grant
 from support.processes.running import Running, configure, eventually, eventually_passes, running_cluster
 from support.processes.vault_process import run_vault
 from support.released import install
-from support.websocket_client import WebSocketClient, open_websocket
 from websockets.frames import Opcode
 
 from holdfast.client.local import LocalCluster, free_ports

@@ -3,8 +3,8 @@
 import ssl
 
 import pytest
+from support.clients.websocket_client import open_websocket
 from support.processes.running import running_cluster
-from support.websocket_client import open_websocket
 
 pytestmark = pytest.mark.slow
 

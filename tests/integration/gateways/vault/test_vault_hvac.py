@@ -7,7 +7,7 @@ import hvac
 import pytest
 import requests
 from hvac import exceptions
-from support.hvac_clients import Once
+from support.clients.hvac_clients import Once
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import eventually, eventually_passes, started_cluster
 

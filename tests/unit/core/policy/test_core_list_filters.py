@@ -7,7 +7,7 @@ import itertools
 from typing import Any
 
 import pytest
-from support.azure_in_process import new_vault
+from support.clients.azure_in_process import new_vault
 from support.node import declared
 from support.node.attention import attention_paths
 from support.node.feature_levels import set_level

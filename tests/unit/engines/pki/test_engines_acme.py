@@ -10,7 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_der_private_key
-from support.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
+from support.clients.acme_client import BASE, AcmeClient, AcmeProblem, b64, der
 from support.node.client_count import CountingNode
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level

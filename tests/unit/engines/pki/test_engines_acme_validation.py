@@ -16,7 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.acme_client import b64
+from support.clients.acme_client import b64
 from support.fakes.dns_server import DnsServer
 
 from holdfast.engines.pki.acme import validation

@@ -1,7 +1,7 @@
 """A live and a deleted key with one name are reported, retained, and repaired without losing either."""
 
 import pytest
-from support.azure_in_process import Azure
+from support.clients.azure_in_process import Azure
 from support.node.attention import attention_items, edit_mount
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node

@@ -11,7 +11,7 @@ import botocore.session
 import moto
 import pytest
 from botocore.exceptions import ClientError
-from support.boto3_in_process import boto3_client
+from support.clients.boto3_in_process import boto3_client
 from support.node.core_node import CoreNode
 
 from holdfast.core.mounts.router import Paths, SystemMount

@@ -9,8 +9,8 @@ import botocore.session
 import pytest
 from botocore import xform_name
 from botocore.exceptions import ClientError
-from support.boto3_in_process import boto3_client
-from support.cloud_read_back import NO_EFFECT, REJECTED, documented_exceptions, value_at, with_value
+from support.clients.boto3_in_process import boto3_client
+from support.clients.cloud_read_back import NO_EFFECT, REJECTED, documented_exceptions, value_at, with_value
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 

@@ -4,7 +4,7 @@ import secrets
 from typing import Any
 
 import pytest
-from support.azure_in_process import Azure, new_vault
+from support.clients.azure_in_process import Azure, new_vault
 from support.node.core_node import CoreNode
 
 from holdfast.proto.errors import InvalidArgument

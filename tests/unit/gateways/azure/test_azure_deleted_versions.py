@@ -1,7 +1,7 @@
 """Azure's recovery of a secret whose current version another API has deleted."""
 
 import pytest
-from support.azure_in_process import new_vault
+from support.clients.azure_in_process import new_vault
 
 
 @pytest.mark.parametrize("deletions", [["data"], ["data", "metadata"]])

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
-from support.azure_in_process import new_vault
+from support.clients.azure_in_process import new_vault
 from support.node.core_node import CoreNode
 from support.node.gateway import Meter
 

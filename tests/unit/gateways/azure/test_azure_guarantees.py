@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from msgspec.structs import replace
-from support.azure_in_process import Azure, new_vault
+from support.clients.azure_in_process import Azure, new_vault
 from support.node.attention import attention_items, edit_mount
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 from cryptography import x509
-from support.azure_in_process import new_vault
+from support.clients.azure_in_process import new_vault
 from support.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.attention import attention_items, attention_paths
 from support.node.feature_levels import set_level

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.azure_in_process import Azure
+from support.clients.azure_in_process import Azure
 from support.fakes.managed_identity import LIFETIME_S, SUBJECT, TENANT, Issuer
 from support.node.core_node import CoreNode, RecordingAuditDevice
 from support.node.leader_and_follower import Pair

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from cryptography import x509
-from support.azure_in_process import new_vault
+from support.clients.azure_in_process import new_vault
 
 from holdfast.core.plugin.helpers.spellings import match_any_case
 from holdfast.proto.errors import AlreadyExists

@@ -14,8 +14,8 @@ from azure.keyvault.secrets._generated import models as secrets
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from support.azure_in_process import Azure, new_vault
-from support.cloud_read_back import NO_EFFECT, REJECTED, documented_exceptions, is_within, value_at, with_value
+from support.clients.azure_in_process import Azure, new_vault
+from support.clients.cloud_read_back import NO_EFFECT, REJECTED, documented_exceptions, is_within, value_at, with_value
 
 EXCEPTIONS = documented_exceptions("azure-key-vault")
 KEY = ec.generate_private_key(ec.SECP256R1())

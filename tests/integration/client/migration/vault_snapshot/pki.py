@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import requests
 from cryptography import x509
-from support.acme_client import AcmeClient
+from support.clients.acme_client import AcmeClient
 from support.imported_engines import differences, raw_prefix, read_raw, write_raw
 from support.vault_snapshots import Api, RaftVault
 

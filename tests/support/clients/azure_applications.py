@@ -75,7 +75,7 @@ class Deployment:
         identity_port = urlsplit(self.environment["IDENTITY_ENDPOINT"]).port
         ours, theirs = socket.socketpair()
         isolated = [require("unshare"), "--map-root-user", "--net", "--pid", "--kill-child", "--mount-proc"]
-        isolated += [sys.executable, "-I", str(Path(__file__).parents[0] / "processes/loopback_only.py"), require("ip")]
+        isolated += [sys.executable, "-I", str(Path(__file__).parents[1] / "processes/loopback_only.py"), require("ip")]
         isolated += [str(self.folder / "hosts"), str(theirs.fileno()), f"{PORT},{identity_port}"]
         with theirs:
             process = subprocess.Popen(

@@ -1,0 +1,1 @@
+"""Clients of a node's APIs, configured to reach only the test's nodes."""
