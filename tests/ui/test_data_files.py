@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 import yaml
 from dotenv import dotenv_values
-from support.dotenv_files import random_file
+from support.inputs.dotenv_files import random_file
 from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.cli.data_files import FORMATS, format_file, format_of, parse_file

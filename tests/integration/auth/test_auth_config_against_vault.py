@@ -6,7 +6,7 @@ from typing import Any
 
 import hvac
 import pytest
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 from support.servers.vault_server import vault_server

@@ -5,8 +5,8 @@ import functools
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import dsa, rsa
-from support.client_certificates import certificate_of
 from support.fakes.instance_documents import message, text_of
+from support.inputs.client_certificates import certificate_of
 
 from holdfast.auth.aws.documents import verify_document
 from holdfast.auth.common.rejections import LoginRejected

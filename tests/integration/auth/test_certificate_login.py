@@ -6,7 +6,7 @@ from pathlib import Path
 
 import hvac
 import yaml
-from support.client_certificates import Authority, CertificateWithKey
+from support.inputs.client_certificates import Authority, CertificateWithKey
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
 from support.servers.vault_server import vault_command

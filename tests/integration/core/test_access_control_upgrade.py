@@ -10,8 +10,8 @@ import ldap3
 import pytest
 import requests
 from cryptography import x509
-from support.client_certificates import Authority
 from support.fakes.issuer import Issuer
+from support.inputs.client_certificates import Authority
 from support.processes.running import Running, eventually, running_cluster
 from support.released import install
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd

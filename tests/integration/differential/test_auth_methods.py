@@ -6,10 +6,10 @@ import time
 from pathlib import Path
 from typing import Any
 
-from support.client_certificates import Authority
 from support.differential import Servers, Session
 from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import Authority
 from support.servers import slapd
 
 METHODS = "userpass approle jwt oidc cert ldap kubernetes aws azure gcp github radius kerberos"

@@ -5,8 +5,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
-from support.client_certificates import Authority
 from support.differential import Result, Servers, Session
+from support.inputs.client_certificates import Authority
 from support.samples import gcp as gcp_samples
 from support.servers.moto_server import ENVIRONMENT, moto_server
 from support.servers.postgres import CREATION, postgres

@@ -11,11 +11,11 @@ from pathlib import Path
 import hvac
 import pytest
 from hvac.api import auth_methods, secrets_engines, system_backend
-from support.client_certificates import Authority
 from support.differential import Servers, Session
 from support.differential.hvac_calls import HvacCalls, hvac_calls
 from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import Authority
 
 pytestmark = pytest.mark.filterwarnings("ignore::DeprecationWarning")
 

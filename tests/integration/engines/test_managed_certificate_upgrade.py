@@ -4,7 +4,7 @@ import contextlib
 from datetime import UTC, datetime
 
 import pytest
-from support.managed_certificates import NAMES, foreign_bundle, names_in
+from support.inputs.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.pki import parsed
 from support.processes.running import eventually, running_cluster
 from support.released import install

@@ -7,7 +7,7 @@ import subprocess
 import hvac
 import pytest
 from cryptography import x509
-from support.foreign_x509 import HOST, KEY_PEM, Encoder
+from support.inputs.foreign_x509 import HOST, KEY_PEM, Encoder
 from support.node.pki import WEB, parsed, pki
 from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_server

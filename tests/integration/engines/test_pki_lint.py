@@ -6,7 +6,7 @@ import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.foreign_x509 import Encoder
+from support.inputs.foreign_x509 import Encoder
 from support.node.pki import WEB, parsed, pki
 
 from holdfast.engines.pki.encoding import pem

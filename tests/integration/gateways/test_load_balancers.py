@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 import grpc
 import pytest
 import yaml
-from support.client_certificates import Authority
 from support.clients.websocket_client import open_websocket
+from support.inputs.client_certificates import Authority
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import require

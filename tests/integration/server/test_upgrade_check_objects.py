@@ -4,8 +4,8 @@ import json
 from datetime import UTC, datetime
 
 import pytest
-from support.client_certificates import Authority
-from support.managed_certificates import NAMES, foreign_bundle
+from support.inputs.client_certificates import Authority
+from support.inputs.managed_certificates import NAMES, foreign_bundle
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
 from support.released import install

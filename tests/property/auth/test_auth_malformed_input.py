@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from hypothesis import example, given
 from hypothesis import strategies as st
-from support.client_certificates import Authority, certificate_of
+from support.inputs.client_certificates import Authority, certificate_of
 
 from holdfast.auth.aws import documents, signed_message, signed_request
 from holdfast.auth.cert import bindings, revocation

@@ -13,7 +13,7 @@ import msgpack
 import pytest
 from hypothesis import given, seed, settings
 from hypothesis import strategies as st
-from support.generated_snapshots import open_generated
+from support.inputs.generated_snapshots import open_generated
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, pack_archive
 from holdfast.client.migration.snapshot import streams

@@ -5,7 +5,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from support.dotenv_files import random_file, read_with_compose, read_with_python_dotenv, read_with_release
+from support.inputs.dotenv_files import random_file, read_with_compose, read_with_python_dotenv, read_with_release
 
 from holdfast.client.cli.data_files import parse_file
 from holdfast.client.local_errors import LocalError

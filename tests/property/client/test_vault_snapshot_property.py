@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.generated_snapshots import open_generated
+from support.inputs.generated_snapshots import open_generated
 from support.models.gf256_reference import evaluate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault

@@ -5,7 +5,7 @@ from collections import Counter
 
 import pytest
 from cryptography import x509
-from support.foreign_x509 import HOST, KEY_PEM, Encoder, FixedEncoder, sequence, sign
+from support.inputs.foreign_x509 import HOST, KEY_PEM, Encoder, FixedEncoder, sequence, sign
 from support.node.pki import WEB, parsed, pki
 
 from holdfast.core.plugin.helpers.crypto import asn1

@@ -19,11 +19,11 @@ from typing import Any
 import msgspec
 import yaml
 from support.checkout import ROOT
-from support.client_certificates import Authority
 from support.differential.comparison import Difference
 from support.differential.session import Session
 from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import Authority
 from support.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
 from support.processes.running import eventually
 

@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, padding, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.client_certificates import certificate_of
+from support.inputs.client_certificates import certificate_of
 from support.pytest_plugins.prerequisites import require
 from support.servers.moto_server import REGION
 

@@ -18,8 +18,8 @@ from urllib.parse import urlsplit
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.client_certificates import DAY, Authority
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import DAY, Authority
 from support.network.integrations import TIMEOUT_S, Mount, answer_http
 from support.samples.gcp import credentials
 

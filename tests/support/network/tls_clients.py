@@ -20,7 +20,7 @@ from unittest import mock
 
 import ldap3
 from cryptography import x509
-from support.client_certificates import Authority, CertificateWithKey
+from support.inputs.client_certificates import Authority, CertificateWithKey
 
 from holdfast.audit_devices.common.options import tls_context
 from holdfast.auth.common import http_client, ldap_search

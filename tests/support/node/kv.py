@@ -9,8 +9,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Self
 
+from support.inputs.snapshot_files import file_of, metadata_of
 from support.node.core_node import CoreNode, RecordingAuditDevice
-from support.snapshot_files import file_of, metadata_of
 
 from holdfast.cluster.snapshot.restore import Head
 from holdfast.core.audit import AuditBroker

@@ -1,7 +1,7 @@
 """Conformance samples for the built-in engines."""
 
-from support.client_certificates import Authority
 from support.fakes.issuer import Issuer
+from support.inputs.client_certificates import Authority
 from support.node.memoized_compute import asked_by_an_operator
 
 from holdfast.auth.approle import ApproleMethod

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 import pymysql
-from support.database_certificates import Certificates
+from support.inputs.database_certificates import Certificates
 from support.pytest_plugins.prerequisites import require
 
 from holdfast.client.local import free_ports

@@ -12,7 +12,7 @@ from typing import Any
 
 import pymongo
 import redis
-from support.database_certificates import Certificates
+from support.inputs.database_certificates import Certificates
 from support.processes.running import eventually
 from support.pytest_plugins.prerequisites import require
 

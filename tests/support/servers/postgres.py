@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import psycopg
-from support.database_certificates import Certificates
+from support.inputs.database_certificates import Certificates
 from support.pytest_plugins.prerequisites import require
 
 from holdfast.benchmarks.processes import family

@@ -4,7 +4,7 @@ import hashlib
 from pathlib import Path
 from typing import Any
 
-from support.snapshot_files import file_of
+from support.inputs.snapshot_files import file_of
 from support.virtual.clusters.keyed import KeyedCluster
 
 from holdfast.cluster.snapshot.distribution import Distribution

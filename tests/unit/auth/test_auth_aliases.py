@@ -12,8 +12,8 @@ from unittest.mock import AsyncMock
 
 import jwt
 import pytest
-from support.client_certificates import Authority
 from support.fakes.issuer import Issuer
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.samples.engines import KEYTAB
 

@@ -13,8 +13,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from structlog.testing import capture_logs
-from support.client_certificates import Authority, CertificateWithKey
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import Authority, CertificateWithKey
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 

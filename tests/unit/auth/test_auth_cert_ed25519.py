@@ -7,7 +7,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.client_certificates import DAY, name
+from support.inputs.client_certificates import DAY, name
 
 from holdfast.auth.cert.bindings import ClientCertificate, chain_to, pem_of
 from holdfast.auth.common.rejections import LoginRejected

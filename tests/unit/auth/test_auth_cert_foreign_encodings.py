@@ -5,7 +5,7 @@ import ssl
 
 import pytest
 from support.fakes.stub_http_server import stub_http_server
-from support.foreign_x509 import HOST, KEY_PEM, FixedEncoder, sequence, sign
+from support.inputs.foreign_x509 import HOST, KEY_PEM, FixedEncoder, sequence, sign
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.pki import WEB

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.client_certificates import DAY, Authority, CertificateWithKey
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import DAY, Authority, CertificateWithKey
 from support.node.core_node import CoreNode
 
 from holdfast.auth.cert import CertMethod

@@ -5,8 +5,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.name import _ASN1Type
-from support.client_certificates import DAY, Authority
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import DAY, Authority
 from support.node.attention import edit_mount
 from support.node.core_node import CoreNode
 

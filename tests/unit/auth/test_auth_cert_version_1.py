@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.client_certificates import Authority, CertificateWithKey, name
+from support.inputs.client_certificates import Authority, CertificateWithKey, name
 
 from holdfast.auth.cert.bindings import ClientCertificate, chain_to
 from holdfast.auth.common.rejections import LoginRejected

@@ -7,8 +7,8 @@ from typing import Any
 
 import bcrypt
 import pytest
-from support.client_certificates import Authority
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.node.engines import engine_node
 from support.node.leases import issue_lease, live_credentials

@@ -10,9 +10,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
-from support.client_certificates import Authority
 from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
 from support.node.stored_state import findings

@@ -4,7 +4,7 @@ import ssl
 from pathlib import Path
 
 import pytest
-from support.database_certificates import Certificates
+from support.inputs.database_certificates import Certificates
 from support.network.tls_clients import CLIENTS, deviations
 
 from holdfast.common.tls import client_context

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import jwt
 import pytest
 from cryptography import x509
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 
 from holdfast.auth import kubernetes

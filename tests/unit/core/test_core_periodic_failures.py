@@ -7,8 +7,8 @@ from functools import partial
 
 import msgspec
 import pytest
-from support.client_certificates import Authority
 from support.damaging_engine import GARBAGE, find_paths
+from support.inputs.client_certificates import Authority
 from support.node.attention import attention_items, edit_mount
 from support.node.core_node import CoreNode
 from support.node.stored_state import store

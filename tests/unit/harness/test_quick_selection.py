@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from support.checkout import tracked
-from support.git_repository import commit_all
+from support.inputs.git_repository import commit_all
 from tiers.quick import ROOT, changed_files, select_tests
 
 

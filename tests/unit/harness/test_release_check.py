@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from support.git_repository import commit_all
+from support.inputs.git_repository import commit_all
 from tiers.release import ROOT, SIZE_VARIABLES, ReleaseCheck
 from tiers.release_parts import PARTS
 

@@ -11,7 +11,7 @@ import jwt
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs12
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.release_comparison.fields import HAS_PRIVATE_KEY, flatten
 from support.release_comparison.judge import Finding, Outcome, find_undeclared
 

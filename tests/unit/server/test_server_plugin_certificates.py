@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import msgspec
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, Response, StorageView

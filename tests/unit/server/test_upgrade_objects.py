@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.pytest_plugins.prerequisites import ROOT
 from support.virtual.races.plugin_areas import PLUGIN_AREAS

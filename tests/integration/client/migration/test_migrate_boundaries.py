@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from support.client_certificates import DAY, Authority, CertificateWithKey, name
+from support.inputs.client_certificates import DAY, Authority, CertificateWithKey, name
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import eventually, running_cluster

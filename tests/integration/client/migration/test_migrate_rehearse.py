@@ -15,7 +15,7 @@ from unittest import mock
 
 import pytest
 import requests
-from support.generated_snapshots import open_generated
+from support.inputs.generated_snapshots import open_generated
 from support.processes import faulty_server
 from support.processes.command import CommandResult, Holdfast, run_cli
 from support.processes.fork_server import extend_election_timeouts

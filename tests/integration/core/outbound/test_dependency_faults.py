@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 
 import pytest
 from structlog.testing import capture_logs
-from support.client_certificates import Authority
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import Authority
 from support.network.fallback_cases import FALLBACK_CASES, OWN, SIBLING, FallbackCase, Provider, running_provider
 from support.network.faulty_peers import FAULTS, HTTP_PREAMBLE, failing_ldap_peer, faulty_peer, faulty_udp_peer
 from support.network.integrations import CASES, SELF_CONTAINED, Case, Mount, answer_http, directory

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 import requests
-from support.client_certificates import Authority
 from support.fakes.stub_http_server import stub_http_server
+from support.inputs.client_certificates import Authority
 from support.network.faulty_peers import faulty_peer
 from support.processes.command import Holdfast
 from support.processes.running import Running, configured, eventually, own_cluster

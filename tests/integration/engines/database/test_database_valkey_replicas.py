@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
-from support.database_certificates import Certificates
+from support.inputs.database_certificates import Certificates
 from support.node.engines import database_node
 from support.processes.running import eventually
 from support.servers.nosql import ADMIN, PASSWORD, Valkey, valkey_server

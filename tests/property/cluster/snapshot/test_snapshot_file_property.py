@@ -4,7 +4,7 @@ import io
 
 from hypothesis import given
 from hypothesis import strategies as st
-from support.snapshot_files import file_of, metadata_of
+from support.inputs.snapshot_files import file_of, metadata_of
 
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotReader
 

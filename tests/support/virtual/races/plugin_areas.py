@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from support.client_certificates import Authority
 from support.clients.acme_client import AcmeClient
+from support.inputs.client_certificates import Authority
 from support.samples import aws as aws_samples
 from support.samples import database as database_samples
 from support.samples import engines as samples

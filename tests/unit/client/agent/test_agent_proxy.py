@@ -18,7 +18,7 @@ from unittest import mock
 
 import pytest
 from cryptography import x509
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.network.peers import closed_port
 from support.processes.running import eventually
 

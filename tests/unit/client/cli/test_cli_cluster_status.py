@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from support.fakes.fake_server import TOKEN, FakeNode
-from support.snapshot_files import file_of
+from support.inputs.snapshot_files import file_of
 
 import holdfast.client
 from holdfast.client import errors

@@ -3,7 +3,7 @@
 from pathlib import Path
 
 import pytest
-from support.snapshot_files import file_of
+from support.inputs.snapshot_files import file_of
 
 from holdfast.client.cli.app import App
 from holdfast.client.cli.main import run

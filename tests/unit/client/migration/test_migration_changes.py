@@ -4,7 +4,7 @@ import io
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from support.generated_snapshots import open_generated
+from support.inputs.generated_snapshots import open_generated
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.client.migration.snapshot.archive import Archive, Limits

@@ -3,7 +3,7 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from support.generated_snapshots import translate
+from support.inputs.generated_snapshots import translate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.client.migration.rules import SHARED_ENTITIES

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 from support.checkout import ROOT
-from support.generated_snapshots import translate
+from support.inputs.generated_snapshots import translate
 from support.vault_versions import VERSIONS
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter

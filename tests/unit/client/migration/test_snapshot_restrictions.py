@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from support.generated_snapshots import translate
+from support.inputs.generated_snapshots import translate
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
 from holdfast.client.migration.snapshot.errors import SnapshotError

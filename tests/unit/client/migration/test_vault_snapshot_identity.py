@@ -4,7 +4,7 @@ import time
 from typing import Any
 
 import pytest
-from support.generated_snapshots import translate
+from support.inputs.generated_snapshots import translate
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, encode_message
 from holdfast.client.migration.snapshot.report import Severity

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from support.generated_snapshots import open_generated
+from support.inputs.generated_snapshots import open_generated
 from support.processes.command import CommandResult, run_cli
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault

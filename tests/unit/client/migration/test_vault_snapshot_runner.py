@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from unittest import mock
 
 import pytest
-from support.generated_snapshots import open_generated, translate
+from support.inputs.generated_snapshots import open_generated, translate
 
 from holdfast.benchmarks.vault_snapshot.generated_vault import GeneratedVault
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter, encode_message

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.snapshot_files import file_of
+from support.inputs.snapshot_files import file_of
 from support.virtual.clusters import clusters
 from support.virtual.clusters.keyed import KeyedCluster
 from support.virtual.clusters.network import World

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import msgspec
 import pytest
+from support.inputs.snapshot_files import file_of
 from support.node.memory_home import MemoryHome
-from support.snapshot_files import file_of
 
 from holdfast.cluster.peer.calls import Handler
 from holdfast.cluster.runtime import Runtime

@@ -3,7 +3,7 @@
 import io
 
 import pytest
-from support.snapshot_files import file_of
+from support.inputs.snapshot_files import file_of
 
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotReader
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 import pytest
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.attention import attention_items
 from support.node.core_node import CoreNode
 from support.node.jobs import LeaderJobs

@@ -5,7 +5,7 @@ from typing import Any
 
 import msgspec
 import pytest
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.network.faulty_peers import faulty_peer
 from support.node.attention import attention_items, attention_paths, edit_mount
 from support.node.core_node import CoreNode

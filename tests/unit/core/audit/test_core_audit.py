@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from typing import Any, NoReturn
 
 import pytest
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.audit_lines import entry_of
 from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.other_engines import NotesEngine

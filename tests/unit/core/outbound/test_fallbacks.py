@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 from structlog.testing import capture_logs
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.attention import attention_paths
 from support.node.core_node import CoreNode
 

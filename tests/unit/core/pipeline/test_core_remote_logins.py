@@ -8,9 +8,9 @@ from typing import Any, NamedTuple
 
 import pytest
 from structlog.testing import capture_logs
-from support.client_certificates import Authority
 from support.fakes.issuer import Issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode
 from support.node.leader_and_follower import Pair
 from support.node.workers import node_with_workers

@@ -3,7 +3,7 @@
 from typing import Any
 
 import pytest
-from support.client_certificates import Authority
+from support.inputs.client_certificates import Authority
 from support.node.core_node import CoreNode, RecordingAuditDevice
 from support.node.local_consensus import LocalConsensus
 

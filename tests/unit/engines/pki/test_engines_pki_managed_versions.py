@@ -7,7 +7,7 @@ import subprocess
 import msgspec
 import pytest
 from cryptography import x509
-from support.managed_certificates import NAMES, foreign_bundle, names_in
+from support.inputs.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.attention import attention_paths, edit_mount
 from support.node.feature_levels import set_level
 from support.node.pki import parsed, pki, work

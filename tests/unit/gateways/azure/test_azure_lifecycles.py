@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from cryptography import x509
 from support.clients.azure_in_process import new_vault
-from support.managed_certificates import NAMES, foreign_bundle, names_in
+from support.inputs.managed_certificates import NAMES, foreign_bundle, names_in
 from support.node.attention import attention_items, attention_paths
 from support.node.feature_levels import set_level
 from support.node.jobs import LeaderJobs

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.client_certificates import Authority, CertificateWithKey
+from support.inputs.client_certificates import Authority, CertificateWithKey
 from support.node.gateway import Meter
 from support.node.http_wire import connect, echo
 

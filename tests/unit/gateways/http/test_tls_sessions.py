@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 import pytest
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.client_certificates import Authority, CertificateWithKey, certificate_of
-from support.foreign_x509 import KEY_PEM, FixedEncoder
+from support.inputs.client_certificates import Authority, CertificateWithKey, certificate_of
+from support.inputs.foreign_x509 import KEY_PEM, FixedEncoder
 
 from holdfast.gateways.http import handshakes, tls
 from holdfast.gateways.http.settings import ListenerSettings

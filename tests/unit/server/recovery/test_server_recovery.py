@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 import pytest
+from support.inputs.snapshot_files import file_of
 from support.processes.command import CommandResult, holdfastd
-from support.snapshot_files import file_of
 from support.virtual.raft_machine import entries_of, put
 
 from holdfast.cluster.raft import membership, restore

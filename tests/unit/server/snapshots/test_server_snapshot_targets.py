@@ -14,7 +14,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from moto.server import ThreadedMotoServer
-from support.snapshot_files import metadata_of
+from support.inputs.snapshot_files import metadata_of
 
 from holdfast.client.local.node import free_ports
 from holdfast.proto.errors import Unavailable

@@ -14,10 +14,10 @@ import pytest
 import requests
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
-from support.client_certificates import Authority, CertificateWithKey
 from support.fakes.instance_documents import ACCOUNT, DocumentSigner
 from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
+from support.inputs.client_certificates import Authority, CertificateWithKey
 from support.samples.engines import KEYTAB
 from support.servers import freeradius
 from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd

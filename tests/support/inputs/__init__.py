@@ -1,0 +1,1 @@
+"""Generated inputs: certificates, snapshots and other files."""
