@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from support.damaging_engine import GARBAGE
+from support.sample_plugins.damaging_engine import GARBAGE
 from support.virtual.races.run import AREAS, run_case
 from support.virtual.races.script import record
 from support.virtual.races.world import Place, State, World

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
-from support import plugins
 from support.clients.browser import Api, Ui
 from support.processes.running import configured, eventually, running_cluster
+from support.sample_plugins import binary as plugins
 
 
 @pytest.mark.exhaustive

@@ -14,7 +14,7 @@ pytestmark = pytest.mark.slow
 
 def prepare(cluster):
     for node in cluster.nodes:
-        configure(node, plugins=["support.damaging_engine:DamagingEngine"])
+        configure(node, plugins=["support.sample_plugins.damaging_engine:DamagingEngine"])
         node.environment["PYTHONPATH"] = os.pathsep.join([str(ROOT / "tests"), os.environ.get("PYTHONPATH", "")])
     configure(cluster.nodes[0], workers=1)
 

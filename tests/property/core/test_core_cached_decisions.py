@@ -13,8 +13,8 @@ import hypothesis.strategies as st
 from hypothesis import given, note, settings
 from support.node.audit_lines import entry_of
 from support.node.core_node import CoreNode
-from support.other_engines import DoorMethod
 from support.pytest_plugins.examples import examples
+from support.sample_plugins.other_engines import DoorMethod
 
 from holdfast.core.audit import AuditBroker
 from holdfast.proto.errors import HoldfastError

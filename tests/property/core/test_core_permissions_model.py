@@ -23,8 +23,8 @@ from structlog.testing import capture_logs
 from support.models.naive_permissions import Rules, Token
 from support.models.naive_system import ANY, Model
 from support.node.core_node import CoreNode
-from support.other_engines import DoorMethod, NotesEngine
 from support.pytest_plugins.examples import examples
+from support.sample_plugins.other_engines import DoorMethod, NotesEngine
 
 from holdfast.core.mounts.scope import ROOT
 from holdfast.core.mounts.table import MOUNTS_NAME, MountTable

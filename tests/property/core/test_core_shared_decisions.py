@@ -12,8 +12,8 @@ import pytest
 from hypothesis import Phase, given, note, settings
 from support.node.core_node import CoreNode
 from support.node.read_front import without_caches
-from support.other_engines import DoorMethod
 from support.pytest_plugins.examples import examples
+from support.sample_plugins.other_engines import DoorMethod
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.request import Request

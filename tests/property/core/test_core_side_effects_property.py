@@ -7,12 +7,12 @@ import asyncio
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from support.accounts import AccountsEngine, Outside
 from support.node.core_node import CoreNode
 from support.node.crashing_consensus import Crash, CrashingConsensus
 from support.node.engines import restart_node
 from support.node.leases import issue_lease, lease_node
 from support.pytest_plugins.examples import examples
+from support.sample_plugins.accounts import AccountsEngine, Outside
 
 from holdfast.common import json_codec
 from holdfast.core.leases import store

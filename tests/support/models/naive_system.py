@@ -12,7 +12,7 @@ from typing import Any
 
 from support.models import naive_policy
 from support.models.naive_permissions import Entity, Gate, Mount, Path, Records, Rules, Space, Token
-from support.other_engines import LOGIN_S
+from support.sample_plugins.other_engines import LOGIN_S
 
 from holdfast.proto.errors import (
     AlreadyExists,

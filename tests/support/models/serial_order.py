@@ -13,9 +13,9 @@ from dataclasses import dataclass, field
 from typing import Any, TypeVar
 from unittest import mock
 
-from support.folder_engine import FolderEngine
 from support.node.core_node import CoreNode
 from support.node.kv import SavedSnapshots
+from support.sample_plugins.folder_engine import FolderEngine
 from support.virtual.clusters import primary_and_secondary
 from support.virtual.clusters.served import ServedCluster
 from support.virtual.virtual_time import run_in_virtual_time

@@ -4,12 +4,12 @@ import ast
 
 import msgspec
 import pytest
-from support.accounts import AccountsEngine, Outside
 from support.checkout import tracked
-from support.damaging_engine import GARBAGE, damage
 from support.node.core_node import CoreNode, run_due_work
 from support.node.leases import issue_lease, lease_node, live_credentials
 from support.node.stored_state import store
+from support.sample_plugins.accounts import AccountsEngine, Outside
+from support.sample_plugins.damaging_engine import GARBAGE, damage
 
 from holdfast.client.cli.errors import next_step
 from holdfast.core.plugin import Response, SideEffect, records

@@ -7,11 +7,11 @@ from functools import partial
 
 import msgspec
 import pytest
-from support.damaging_engine import GARBAGE, find_paths
 from support.inputs.client_certificates import Authority
 from support.node.attention import attention_items, edit_mount
 from support.node.core_node import CoreNode
 from support.node.stored_state import store
+from support.sample_plugins.damaging_engine import GARBAGE, find_paths
 
 from holdfast.auth.aws.instances import Seen
 from holdfast.auth.cert import crls

@@ -4,7 +4,7 @@ import asyncio
 
 import msgspec
 import pytest
-from support.damaging_engine import GARBAGE, damage
+from support.sample_plugins.damaging_engine import GARBAGE, damage
 from support.virtual.simulated_sites import PERFORMANCE, Site, run_sites
 
 from holdfast.core.mounts.scope import ROOT

@@ -7,7 +7,7 @@ from unittest import mock
 
 import msgspec
 import pytest
-from support.damaging_engine import GARBAGE, find_paths
+from support.sample_plugins.damaging_engine import GARBAGE, find_paths
 from support.virtual.simulated_sites import DR, PERFORMANCE, Site, create_members, run_sites
 
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker

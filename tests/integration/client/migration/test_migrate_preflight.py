@@ -11,11 +11,11 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support import plugins
 from support.fakes.issuer import issuer
 from support.network.relay import RecordingRelay
 from support.processes.command import Holdfast
 from support.processes.running import configured, running_cluster
+from support.sample_plugins import binary as plugins
 from support.servers import rabbitmq, slapd
 from support.servers.postgres import PASSWORD, postgres
 from support.vault_snapshots import RaftVault, raft_vault

@@ -5,11 +5,11 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
-from support import plugins
-from support.plugins import AUTH, DATABASE, SECRETS, FileDatabase
 from support.processes.command import Holdfast, run_cli
 from support.processes.running import configured, eventually, running_cluster
 from support.rollbacks import SavedCluster
+from support.sample_plugins import binary as plugins
+from support.sample_plugins.binary import AUTH, DATABASE, SECRETS, FileDatabase
 from support.vault_snapshots import Api, raft_vault
 
 from holdfast.client.replication import change, promote

@@ -7,9 +7,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support import plugins
 from support.processes.command import run_cli
 from support.rehearsal_estate import rule, token_with
+from support.sample_plugins import binary as plugins
 from support.vault_snapshots import RaftVault, raft_vault
 
 from holdfast.client.cli.migrate import rehearsal_output

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 import requests
-from support import plugins
 from support.differential.session import Server
 from support.processes.command import run_cli
 from support.processes.running import configure, eventually, own_cluster
+from support.sample_plugins import binary as plugins
 from support.servers.vault_server import TOKEN, vault_server
 from support.terraform.workspace import Workspace
 

@@ -5,8 +5,8 @@ import time
 from pathlib import Path
 
 import pytest
-from support import plugins
 from support.processes.running import configured, eventually, running_cluster
+from support.sample_plugins import binary as plugins
 
 from holdfast.benchmarks.processes import family
 

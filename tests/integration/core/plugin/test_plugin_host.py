@@ -11,8 +11,8 @@ from pathlib import Path
 import msgspec
 import pytest
 import structlog
-from support import plugins
 from support.pytest_plugins.prerequisites import require
+from support.sample_plugins import binary as plugins
 
 from holdfast.core.binary.host import catalog, connection, process
 from holdfast.core.binary.host import plugin_host as host

@@ -8,11 +8,11 @@ from unittest.mock import patch
 
 import msgspec
 import pytest
-from support import plugins
 from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
 from support.node.feature_levels import set_level
 from support.node.jobs import Counts
 from support.node.local_consensus import Fault, LocalConsensus
+from support.sample_plugins import binary as plugins
 
 from holdfast.cluster.raft.consensus import Role
 from holdfast.cluster.runtime import Runtime

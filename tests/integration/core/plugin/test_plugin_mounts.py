@@ -7,8 +7,8 @@ import re
 import signal
 
 import pytest
-from support import plugins
 from support.processes.running import configured, eventually, read_files, running_cluster
+from support.sample_plugins import binary as plugins
 from support.servers.vault_server import TOKEN, vault_server
 
 POLICY = """

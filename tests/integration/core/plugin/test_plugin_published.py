@@ -4,8 +4,8 @@ import random
 import re
 
 import pytest
-from support import plugins
 from support.processes.running import configured, eventually, running_cluster
+from support.sample_plugins import binary as plugins
 from support.servers.vault_server import TOKEN, vault_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]

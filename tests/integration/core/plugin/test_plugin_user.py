@@ -1,8 +1,8 @@
 """A plugin that runs under a separate user on a real node."""
 
 import pytest
-from support import plugins
 from support.processes.running import configure, running_cluster
+from support.sample_plugins import binary as plugins
 
 
 @pytest.mark.requires("root")

@@ -21,7 +21,7 @@ WITH_SUPPORT = {"PYTHONPATH": os.pathsep.join(part for part in (TESTS, os.enviro
 
 def name_plugins(cluster: LocalCluster) -> None:
     for node in cluster.nodes:
-        configure(node, plugins=["support.other_engines:NotesEngine"])
+        configure(node, plugins=["support.sample_plugins.other_engines:NotesEngine"])
         node.environment |= WITH_SUPPORT
 
 
@@ -34,12 +34,12 @@ def test_an_engine_named_in_the_configuration_is_mounted_and_serves(running: Run
         client.logical.write("notes/x", {"text": "remember"})
         assert client.logical.read("notes/x").data == {"text": "remember"}
         listed = (client.logical.read("sys/plugins/catalog/secret/notes").data or {})["origin"]
-        assert listed == "support.other_engines:NotesEngine"
+        assert listed == "support.sample_plugins.other_engines:NotesEngine"
 
 
 def test_node_does_not_start_with_a_plugin_that_cannot_be_loaded(running: Running, tmp_path) -> None:
     config = yaml.safe_load(running.cluster.nodes[0].config_file.read_text())
-    config["plugins"] = ["support.other_engines:Nothing"]
+    config["plugins"] = ["support.sample_plugins.other_engines:Nothing"]
     file = running.cluster.nodes[0].directory / "wrong.yaml"
     file.write_text(yaml.safe_dump(config))
     ran = subprocess.run(
@@ -51,7 +51,7 @@ def test_node_does_not_start_with_a_plugin_that_cannot_be_loaded(running: Runnin
         env=os.environ | WITH_SUPPORT,
     )
     assert ran.returncode == 1
-    assert "plugins[0]: 'support.other_engines:Nothing': the module has no 'Nothing'" in ran.stderr
+    assert "plugins[0]: 'support.sample_plugins.other_engines:Nothing': the module has no 'Nothing'" in ran.stderr
 
 
 def test_engine_error_names_field_without_echoing_value(running: Running) -> None:

@@ -7,10 +7,10 @@ from contextlib import closing
 
 import pytest
 from cryptography import x509
-from support import plugins
-from support.plugins import DATABASE, FileDatabase
 from support.processes.command import Holdfast
 from support.processes.running import configured, eventually, read_files, running_cluster
+from support.sample_plugins import binary as plugins
+from support.sample_plugins.binary import DATABASE, FileDatabase
 from support.vault_snapshots import Api, raft_vault
 
 from holdfast.engines.database.credentials import public_key

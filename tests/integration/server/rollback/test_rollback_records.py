@@ -14,11 +14,11 @@ from unittest import mock
 
 import jwt
 import pytest
-from support import plugins
 from support.processes.command import Holdfast
 from support.processes.running import configured, eventually, running_cluster
 from support.processes.terminal import run_in_terminal
 from support.rollbacks import InterruptedVault, SavedCluster
+from support.sample_plugins import binary as plugins
 from support.servers.vault_server import vault_command
 from support.vault_snapshots import Api, RaftVault, raft_vault
 from support.vault_versions import ROLLBACK_TARGETS, vault_program

@@ -5,7 +5,7 @@ from contextlib import suppress
 from unittest.mock import Mock
 
 import pytest
-from support.accounts import AccountsEngine, Outside
+from support.sample_plugins.accounts import AccountsEngine, Outside
 from support.virtual.clusters import clusters
 from support.virtual.clusters.keyed import KeyedCluster
 from support.virtual.clusters.replicating import copy, follow, until

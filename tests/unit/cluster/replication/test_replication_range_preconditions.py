@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.folder_engine import FolderEngine
+from support.sample_plugins.folder_engine import FolderEngine
 from support.virtual.clusters import primary_and_secondary
 from support.virtual.clusters.served import ServedCluster
 from support.virtual.virtual_time import virtual

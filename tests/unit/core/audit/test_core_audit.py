@@ -10,7 +10,7 @@ import pytest
 from support.inputs.client_certificates import Authority
 from support.node.audit_lines import entry_of
 from support.node.core_node import CoreNode, RecordingAuditDevice, request_id
-from support.other_engines import NotesEngine
+from support.sample_plugins.other_engines import NotesEngine
 from support.virtual.virtual_time import virtual
 
 from holdfast.cluster.raft.consensus import Conflicted, Outcome

@@ -4,9 +4,9 @@ import asyncio
 from typing import Any
 
 import pytest
-from support.folder_engine import FolderEngine
 from support.node.core_node import CoreNode
 from support.node.feature_levels import set_level
+from support.sample_plugins.folder_engine import FolderEngine
 
 from holdfast.cluster.raft import admission
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, InvalidArgument

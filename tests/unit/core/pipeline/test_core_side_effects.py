@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from support.accounts import AccountsEngine, Outside
 from support.node.core_node import CoreNode, request_id
 from support.node.leases import count_lease_records, issue_lease, lease_node
+from support.sample_plugins.accounts import AccountsEngine, Outside
 from support.virtual.virtual_time import virtual
 
 from holdfast.core.leases.times import SLOT_S

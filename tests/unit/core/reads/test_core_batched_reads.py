@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from support.node.audit_lines import entry_of
 from support.node.core_node import CoreNode
-from support.other_engines import NotesEngine
+from support.sample_plugins.other_engines import NotesEngine
 
 from holdfast.core.audit import AuditBroker
 from holdfast.core.plugin import HandlerContext, Operation, OperationSpec, PathSpec, StorageView, StoredField, Text

@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 from support.node.core_node import CoreNode, RecordingAuditDevice
 from support.node.read_front import without_caches
-from support.other_engines import DoorMethod
+from support.sample_plugins.other_engines import DoorMethod
 
 from holdfast.auth.jwt.engine import JwtMethod
 from holdfast.core.audit import AuditBroker
