@@ -6,9 +6,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.administrator import administrator
 from support.checkout import ROOT
-from support.page_shell import PageShell
+from support.manual.administrator import administrator
+from support.manual.page_shell import PageShell
 from support.processes.running import running_cluster
 from support.servers.moto_server import REGION, moto_server
 

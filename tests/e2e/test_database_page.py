@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.administrator import DISPLAY_NAME, administrator
+from support.manual.administrator import DISPLAY_NAME, administrator
 from support.processes.running import running_cluster
 from support.servers.mysql import mysql_server
 from support.servers.nosql import mongodb_server, valkey_server

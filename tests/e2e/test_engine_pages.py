@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 from cryptography import x509
-from support.administrator import administrator
 from support.fakes.dns_server import DnsServer
-from support.page_shell import PageShell
+from support.manual.administrator import administrator
+from support.manual.page_shell import PageShell
 from support.processes.running import Running, running_cluster
 from support.pytest_plugins.prerequisites import require
 from support.servers.vault_server import vault_command, vault_server

@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.administrator import administrator
+from support.manual.administrator import administrator
 from support.processes.running import running_cluster
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import ldap3
 import pytest
-from support.administrator import DISPLAY_NAME, administrator
 from support.fakes.google_cloud import google_cloud
 from support.fakes.instance_documents import ACCOUNT, DocumentSigner
+from support.manual.administrator import DISPLAY_NAME, administrator
 from support.processes.running import running_cluster
 from support.samples.aws import POLICY
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server

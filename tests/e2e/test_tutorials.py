@@ -13,11 +13,11 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from support.administrator import POLICY
-from support.page_shell import PageShell
+from support.manual.administrator import POLICY
+from support.manual.page_shell import PageShell
+from support.manual.tutorial_steps import check_output, steps
 from support.processes.pods import private_network
 from support.processes.running import eventually_passes
-from support.tutorial_steps import check_output, steps
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root", "ip")]
 

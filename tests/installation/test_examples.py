@@ -18,10 +18,10 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from support.administrator import administrator
 from support.checkout import tracked
+from support.manual.administrator import administrator
+from support.manual.page_shell import PageShell
 from support.network.response_dropping_relay import ResponseDroppingRelay
-from support.page_shell import PageShell
 from support.processes.running import Running, eventually, running_cluster
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1800), pytest.mark.requires("go", "javac", "mvn", "npm")]

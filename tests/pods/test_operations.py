@@ -6,8 +6,8 @@ from functools import partial
 
 import pytest
 from support.contained.machine import CommandError
+from support.manual.tutorial_steps import check_output, steps
 from support.processes.running import eventually_passes
-from support.tutorial_steps import check_output, steps
 
 from pods.manual import PAGE, documented_commands
 from pods.release import Release, wait_for

@@ -14,10 +14,10 @@ from functools import partial
 from pathlib import Path
 
 from support.contained.machine import Machine
+from support.manual.tutorial_steps import check_output, steps
 from support.processes.running import eventually, eventually_passes
 from support.pytest_plugins.prerequisites import ROOT
 from support.servers.moto_server import ENVIRONMENT
-from support.tutorial_steps import check_output, steps
 
 from systemd.installations import NEW, OLD, copy_tree
 

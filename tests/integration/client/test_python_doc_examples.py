@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from support.administrator import administrator
+from support.manual.administrator import administrator
 from support.processes.running import Running
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/reference/python.md"

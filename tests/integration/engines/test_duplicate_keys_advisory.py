@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
-from support.page_shell import PageShell
+from support.manual.page_shell import PageShell
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import ROOT

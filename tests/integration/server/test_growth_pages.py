@@ -4,9 +4,9 @@ import shlex
 from pathlib import Path
 
 import pytest
-from support.administrator import administrator, expire_login, log_in
+from support.manual.administrator import administrator, expire_login, log_in
+from support.manual.runbooks import Terminal, block
 from support.processes.running import eventually, running_cluster
-from support.runbooks import Terminal, block
 
 from holdfast.client.local.node import LocalNode, free_ports
 

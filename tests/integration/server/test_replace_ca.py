@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from support.administrator import log_in
+from support.manual.administrator import log_in
 from support.processes.running import Running, assert_nothing_lost, configure, eventually, running_cluster
 from support.pytest_plugins.prerequisites import ROOT
 

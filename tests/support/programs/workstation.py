@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 
 from support.checkout import ROOT
-from support.page_shell import PageShell
+from support.manual.page_shell import PageShell
 from support.processes.running import Running
 from support.pytest_plugins.prerequisites import require
 from support.vault_snapshots import Api

@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.administrator import log_in
+from support.manual.administrator import log_in
+from support.manual.runbooks import Terminal, block
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.partition import partitionable_cluster
 from support.processes.running import Running, configure, eventually, running_cluster
 from support.released import source_path
-from support.runbooks import Terminal, block
 
 from holdfast.client import AsyncClient, Client, errors
 from holdfast.client.local import LocalCluster

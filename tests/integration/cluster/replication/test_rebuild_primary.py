@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.administrator import log_in
+from support.manual.administrator import log_in
 from support.processes.running import Running, eventually, running_cluster
 
 from holdfast.client.replication import DR

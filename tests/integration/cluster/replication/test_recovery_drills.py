@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support.administrator import log_in
+from support.manual.administrator import log_in
 from support.processes.running import Running, configured, eventually, running_cluster
 from support.released import install
 from support.servers.postgres import postgres

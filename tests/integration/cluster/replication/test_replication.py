@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from support.administrator import log_in
+from support.manual.administrator import log_in
 from support.processes.running import Running, eventually, own_cluster, running_cluster
 
 from holdfast.client import errors

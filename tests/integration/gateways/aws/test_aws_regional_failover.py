@@ -9,9 +9,9 @@ import boto3
 import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
-from support.administrator import expire_login, log_in
+from support.manual.administrator import expire_login, log_in
+from support.manual.runbooks import Terminal, block
 from support.processes.running import Running, configured, eventually, running_cluster
-from support.runbooks import Terminal, block
 
 pytestmark = pytest.mark.slow
 

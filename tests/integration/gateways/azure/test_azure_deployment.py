@@ -20,9 +20,9 @@ from azure.keyvault.certificates import CertificateClient, CertificatePolicy
 from azure.keyvault.keys import KeyClient
 from azure.keyvault.keys.crypto import CryptographyClient, SignatureAlgorithm
 from azure.keyvault.secrets import SecretClient
-from support.administrator import administrator
 from support.fakes import managed_identity
 from support.fakes.issuer import issuer
+from support.manual.administrator import administrator
 from support.processes.command import Holdfast
 from support.processes.running import Running, configured, running_cluster
 from support.servers.softhsm import PIN, make_softhsm

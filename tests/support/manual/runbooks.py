@@ -11,7 +11,7 @@ from support.processes.running import Running
 
 from holdfast.client.local.node import LocalNode
 
-PAGES = Path(__file__).resolve().parents[2] / "docs/operations"
+PAGES = Path(__file__).resolve().parents[3] / "docs/operations"
 
 
 def block(name: str, page: str = "failover") -> str:
