@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.processes.running import running_cluster
 from support.programs.workstation import Workstation
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 
 @pytest.fixture

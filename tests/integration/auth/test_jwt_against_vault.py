@@ -10,9 +10,9 @@ import hvac
 import pytest
 from structlog.testing import capture_logs
 from support.fakes.issuer import Issuer, issuer
-from support.login_pair import LoginPair
 from support.node.core_node import CoreNode
 from support.servers.vault_server import VaultServer, vault_server
+from support.vault.login_pair import LoginPair
 
 from holdfast.auth.jwt import JwtMethod
 from holdfast.auth.jwt.browser import COMMAND_URI

@@ -6,12 +6,12 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.login_pair import LoginPair
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.samples.engines import KEYTAB
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, SEARCHER, Slapd, slapd
 from support.servers.vault_server import VaultServer, vault_server
+from support.vault.login_pair import LoginPair
 
 from holdfast.auth import kerberos
 from holdfast.auth.common import ldap_groups

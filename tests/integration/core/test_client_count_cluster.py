@@ -2,7 +2,7 @@
 
 import pytest
 from support.processes.running import configured, eventually, running_cluster
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 
 @pytest.mark.slow

@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 import pytest
 from support.node import declared
-from support.openapi import CAPTURE, Operation, both_documents
 from support.processes.http_node import Node
+from support.vault.openapi import CAPTURE, Operation, both_documents
 
 from holdfast.core.mounts.undeclared_parameters import Endpoint
 from holdfast.core.plugin import Operation as Verb

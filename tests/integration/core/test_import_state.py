@@ -10,7 +10,7 @@ from support.clients.aws_clients import POLICY, AwsAccount
 from support.processes.command import Holdfast, holdfastd
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, configure, eventually, running_cluster
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

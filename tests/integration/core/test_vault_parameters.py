@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 import requests
-from support.openapi import CAPTURE, both_documents
 from support.processes.http_node import Node
+from support.vault.openapi import CAPTURE, both_documents
 
 from holdfast.core.mounts.vault_parameters import CLASSIFICATION, Harmless, Rejected, classify
 

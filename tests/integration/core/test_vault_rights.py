@@ -7,9 +7,9 @@ import random
 from typing import Any
 
 import pytest
-from support.capability_sweep import sweep
 from support.differential.servers import Servers
 from support.differential.session import Server
+from support.vault.capability_sweep import sweep
 
 pytestmark = pytest.mark.requires("vault")
 

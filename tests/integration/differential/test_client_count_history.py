@@ -13,7 +13,7 @@ import pytest
 from support.node.client_count import CountingNode
 from support.processes.running import eventually
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import RaftVault, raft_vault
+from support.vault.vault_snapshots import RaftVault, raft_vault
 
 from holdfast.core.client_count.settings import format_time, month_of, start_of
 

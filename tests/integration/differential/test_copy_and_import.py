@@ -10,11 +10,11 @@ import pytest
 from support.differential import Servers
 from support.differential.imported_read_back import SampleWriter
 from support.differential.read_back import list_parameters, load_cases, served_everywhere
-from support.imported_engines import differences
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import running_cluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault.imported_engines import differences
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 

@@ -17,7 +17,7 @@ from support.histories.transit import SEEDS_PER_ROUND, TransitHistory
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.vault_snapshots import raft_vault
+from support.vault.vault_snapshots import raft_vault
 
 pytestmark = pytest.mark.slow
 

@@ -22,7 +22,7 @@ from support.differential.read_back import (
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import running_cluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.timeout(1800)]
 

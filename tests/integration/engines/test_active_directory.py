@@ -6,12 +6,12 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.login_pair import LoginPair
 from support.node.core_node import CoreNode
 from support.node.engines import mounted_node
 from support.node.leases import count_lease_records
 from support.servers.samba import DOMAIN, PASSWORD, USERS, Samba, samba
 from support.servers.vault_server import vault_server
+from support.vault.login_pair import LoginPair
 
 from holdfast.auth.common import ldap_groups
 from holdfast.auth.ldap import LdapMethod

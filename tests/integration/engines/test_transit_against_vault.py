@@ -10,7 +10,7 @@ import pytest
 from support.node.core_node import CoreNode
 from support.node.transit import exported_as, imported
 from support.servers.vault_server import TOKEN, vault_server
-from support.vault_transit import KEYS, TEXT, ask, uses
+from support.vault.vault_transit import KEYS, TEXT, ask, uses
 
 from holdfast.engines.transit import TransitEngine
 

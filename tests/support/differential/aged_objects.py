@@ -13,9 +13,9 @@ from support.differential.read_back import (
     load_cases,
     sample_writes,
 )
-from support.openapi import CAPTURE, Json, operations
 from support.processes.running import eventually
-from support.vault_snapshots import Api
+from support.vault.openapi import CAPTURE, Json, operations
+from support.vault.vault_snapshots import Api
 
 _SYSTEM_OBJECTS = ("quotas/rate-limit/", "policies/password/")
 

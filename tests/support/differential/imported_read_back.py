@@ -20,13 +20,13 @@ from support.differential.read_back import (
     served_everywhere,
 )
 from support.differential.servers import Servers
-from support.imported_engines import differences
-from support.openapi import Json
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import eventually, running_cluster
-from support.rollbacks import SavedCluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.imported_engines import differences
+from support.vault.openapi import Json
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.common.content_digest import is_same
 

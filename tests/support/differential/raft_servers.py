@@ -8,7 +8,7 @@ import requests
 from support.differential.servers import Servers, prepare_cluster
 from support.differential.session import Server
 from support.processes.running import started_cluster
-from support.vault_snapshots import raft_vault
+from support.vault.vault_snapshots import raft_vault
 
 
 @contextlib.contextmanager

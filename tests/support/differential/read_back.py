@@ -24,8 +24,8 @@ from support.differential.session import Session
 from support.fakes.issuer import issuer
 from support.fakes.stub_http_server import ReceivedRequest, stub_http_server
 from support.inputs.client_certificates import Authority
-from support.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
 from support.processes.running import eventually
+from support.vault.openapi import CAPTURE, NOT_IN_VAULT, Json, Operation, operations
 
 FOLDER = ROOT / "tests/integration/differential/read_back"
 NAME = "sample"

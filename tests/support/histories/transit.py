@@ -10,7 +10,7 @@ from support.histories.dice import Dice
 from support.histories.products import Pair, Product, Products, succeeded
 from support.histories.transit_operations import Reversal, draw_key_change, draw_operation
 from support.node.transit import wrapped
-from support.vault_transit import AEADS, CURVES, KEYS
+from support.vault.vault_transit import AEADS, CURVES, KEYS
 
 _SIGNERS = (*CURVES, "ed25519", "rsa-2048")
 _GENERATED = [name for name in KEYS if name not in ("rsa-3072", "rsa-4096")]

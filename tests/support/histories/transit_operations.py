@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from support.histories.dice import Dice
-from support.vault_transit import AEADS
+from support.vault.vault_transit import AEADS
 
 _HASHES = ("sha1", "sha2-224", "sha2-256", "sha2-512", "sha3-256", "sha3-384")
 _OUTPUT_FIELDS = {"sign": "signature", "hmac": "hmac", "encrypt": "ciphertext", "datakey/plaintext": "ciphertext"}

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.installations.traffic import Request
 from support.processes.running import eventually
 from support.servers.postgres import CREATION
-from support.vault_snapshots import Api
-from support.vault_versions import ec_key, is_oldest
+from support.vault.vault_snapshots import Api
+from support.vault.vault_versions import ec_key, is_oldest
 
 TEAMS = ("shop", "billing", "ops")
 _TEXT = base64.b64encode(b"plaintext").decode()

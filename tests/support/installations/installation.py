@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.installations import engines
 from support.installations.engines import TEAMS, some
 from support.installations.traffic import Application, Request, Results, Sent
-from support.rehearsal_estate import rule
-from support.vault_snapshots import Api
-from support.vault_versions import is_oldest
+from support.vault.rehearsal_estate import rule
+from support.vault.vault_snapshots import Api
+from support.vault.vault_versions import is_oldest
 
 _OPTIONAL = (engines.add_kv, engines.add_transit, engines.add_pki, engines.add_ssh, engines.add_totp)
 _CAPABILITIES = {"GET": ["read"], "LIST": ["list"], "POST": ["create", "update"]}

@@ -7,7 +7,7 @@ import jwt
 import requests
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import SSHCertificate, load_ssh_public_identity
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 _REPEATABLE = ("data", "value", "keys", "plaintext", "hmac", "valid", "key_version", "ca_chain", "policies", "meta")
 _AUTH_FIELDS = ("policies", "token_policies", "entity_id", "token_type", "renewable")

@@ -10,8 +10,8 @@ import psycopg
 from cryptography import x509
 from support.processes.running import eventually
 from support.servers.postgres import CREATION, Postgres
-from support.vault_snapshots import Api
-from support.vault_versions import ec_key, is_oldest
+from support.vault.vault_snapshots import Api
+from support.vault.vault_versions import ec_key, is_oldest
 
 ENGINE_USER = "engine"
 _POLICY = 'path "secret/data/*" { capabilities = ["read"] }'

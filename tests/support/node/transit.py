@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, keywrap, serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519, padding
-from support.vault_transit import GOLDEN
+from support.vault.vault_transit import GOLDEN
 
 from holdfast.engines.transit.backup_format import decode_backup
 from holdfast.engines.transit.key_types import private_key, public_pem

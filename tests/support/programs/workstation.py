@@ -8,7 +8,7 @@ from support.checkout import ROOT
 from support.manual.page_shell import PageShell
 from support.processes.running import Running
 from support.pytest_plugins.prerequisites import require
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 SOURCES = ROOT / "tests/clients/programs"
 JAVA_OPTIONS = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"

@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from support.histories.dice import ADDRESSES
-from support.openapi import Json
 from support.processes.running import eventually
 from support.pytest_plugins.prerequisites import ROOT, require
 from support.released import source_path
+from support.vault.openapi import Json
 
 from holdfast.client.local import LocalCluster
 

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 from support.differential import read_back
 from support.histories.dice import Dice
-from support.openapi import CAPTURE, Json, Operation, operations
 from support.release_comparison.scripts import COMMAND, METHODS
 from support.released.writes import _simplified
+from support.vault.openapi import CAPTURE, Json, Operation, operations
 from support.virtual.races.steps import Step, delete, read, write
 
 _READS_MAX = 5

@@ -10,11 +10,11 @@ from typing import NamedTuple
 
 import requests
 from support.differential import read_back
-from support.openapi import CAPTURE, Json, Operation, operations
 from support.processes.running import eventually, running_cluster
 from support.pytest_plugins.modes import SETTING
 from support.released import install
-from support.vault_snapshots import Api
+from support.vault.openapi import CAPTURE, Json, Operation, operations
+from support.vault.vault_snapshots import Api
 
 
 class Parameter(NamedTuple):

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 
 from support.node.memoized_compute import asked_by_an_operator
 from support.node.transit import certified, wrapped, wrapping_key
-from support.vault_transit import CONTEXT, GOLDEN, TEXT
+from support.vault.vault_transit import CONTEXT, GOLDEN, TEXT
 
 from holdfast.core.plugin import HandlerContext, Operation
 from holdfast.core.plugin.conformance import Conformance, MemoryView, Sample

@@ -10,7 +10,7 @@ from support.processes.running import Running, configured, running_cluster
 from support.terraform.cases import Case
 from support.terraform.fixtures import Fixtures, Shared
 from support.terraform.workspace import ERROR, Outcome, Workspace
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 
 def compare(cases: Sequence[Case], folder: Path) -> Iterator[str]:

@@ -15,14 +15,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from support.fakes.google_cloud import GoogleCloud, google_cloud
-from support.imported_engines import recording_server
 from support.processes.running import eventually
 from support.samples import gcp as gcp_samples
 from support.servers.moto_server import REGION, MotoServer, moto_server
 from support.servers.postgres import Postgres, postgres
 from support.servers.slapd import MANAGER, PASSWORDS, self_signed, slapd
 from support.terraform.cases import Case
-from support.vault_snapshots import Api
+from support.vault.imported_engines import recording_server
+from support.vault.vault_snapshots import Api
 
 _PEM, _OPENSSH = serialization.Encoding.PEM, serialization.Encoding.OpenSSH
 _STS_BODY = "Action=GetCallerIdentity&Version=2011-06-15"

@@ -13,8 +13,8 @@ from support.api_surface import AZURE
 from support.node.core_node import CoreNode
 from support.node.declared import fitting, mounted
 from support.samples.pki import authority
+from support.vault.vault_transit import GOLDEN
 from support.vault_guarantees.objects import DIGEST, MOUNTS, POLICY
-from support.vault_transit import GOLDEN
 
 from holdfast.core.plugin import Boolean, Duration, Field, Integer
 from holdfast.gateways.aws.gateway import _OPERATIONS

@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from support.agent_comparison import FAULTS, Trial, generate
 from support.processes.running import running_cluster
 from support.servers.postgres import postgres
+from support.vault.agent_comparison import FAULTS, Trial, generate
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault")]
 

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, own_cluster, running_cluster
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 from holdfast.client import replication
 from holdfast.client.local import LocalCluster, free_ports

@@ -18,7 +18,7 @@ from support.processes.command import Holdfast
 from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
 from support.servers.postgres import CREATION, Postgres, postgres
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 

@@ -17,7 +17,7 @@ from support.inputs.client_certificates import DAY, Authority, CertificateWithKe
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import eventually, running_cluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.client.local.node import LOOPBACK, free_ports
 from holdfast.common.descriptions import DESCRIPTION_BYTES_MAX, DISPLAY_NAME_BYTES_MAX

@@ -9,11 +9,11 @@ import pytest
 from support.processes.command import Holdfast
 from support.processes.running import configured, running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.rollbacks import SavedCluster
 from support.servers.consul_server import TOKEN, Consul, consul_server
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from support.processes.command import Holdfast, run_cli
 from support.processes.running import running_cluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 

@@ -18,7 +18,7 @@ from support.processes.running import configured, running_cluster
 from support.sample_plugins import binary as plugins
 from support.servers import rabbitmq, slapd
 from support.servers.postgres import PASSWORD, postgres
-from support.vault_snapshots import RaftVault, raft_vault
+from support.vault.vault_snapshots import RaftVault, raft_vault
 
 from holdfast.client.local import free_ports
 from holdfast.proto.errors import FailedPrecondition, PermissionDenied

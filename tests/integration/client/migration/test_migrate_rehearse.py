@@ -20,9 +20,9 @@ from support.processes import faulty_server
 from support.processes.command import CommandResult, Holdfast, run_cli
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import configured, eventually, running_cluster
-from support.rehearsal_estate import MARKUP, Estate, count_connections, estate, rule, token_with
 from support.servers.vault_server import TOKEN, vault_server
-from support.vault_snapshots import raft_vault
+from support.vault.rehearsal_estate import MARKUP, Estate, count_connections, estate, rule, token_with
+from support.vault.vault_snapshots import raft_vault
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
 from holdfast.client.cli.migrate import rehearse as command

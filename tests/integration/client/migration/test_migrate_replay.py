@@ -20,7 +20,7 @@ from support.fakes.issuer import Issuer
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import eventually, running_cluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.migration.rehearsal.coverage import Coverage
 from holdfast.client.migration.rehearsal.logs import check_logs

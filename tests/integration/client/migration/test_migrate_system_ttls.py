@@ -8,7 +8,7 @@ import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 from support.processes.command import run_cli
 from support.processes.running import configured, running_cluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 

@@ -21,7 +21,7 @@ import pytest
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import Running, running_cluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.cli.migrate.snapshot_output import as_json
 from holdfast.client.migration.json_api import JsonApi

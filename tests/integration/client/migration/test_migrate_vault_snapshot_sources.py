@@ -12,7 +12,7 @@ from support.processes.running import Running, eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
 from support.servers.vault_server import TOKEN, vault_command, vault_server
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 pytestmark = pytest.mark.slow
 

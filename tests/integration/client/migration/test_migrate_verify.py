@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.migration.snapshot.translators import kv
 from holdfast.client.migration.verification import checks

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 import pytest
 from support.processes.command import Holdfast, run_cli
 from support.processes.running import configured, eventually, running_cluster
-from support.rollbacks import SavedCluster
 from support.sample_plugins import binary as plugins
 from support.sample_plugins.binary import AUTH, DATABASE, SECRETS, FileDatabase
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.client.replication import change, promote
 from holdfast.engines.database.credentials import public_key

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from support.processes.command import CommandResult, Holdfast
 from support.processes.running import running_cluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast import installation
 

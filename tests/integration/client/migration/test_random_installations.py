@@ -23,10 +23,10 @@ from support.installations.traffic import Results, Sent
 from support.models.rollback_model import Credential, Model, set_up
 from support.processes.command import Holdfast, holdfastd, run_cli
 from support.processes.running import Running, configured, running_cluster
-from support.rollbacks import SavedCluster
 from support.servers.postgres import postgres
-from support.vault_snapshots import Api, RaftVault
-from support.vault_versions import OLDEST, VERSIONS, VersionedVault, vault_of
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault
+from support.vault.vault_versions import OLDEST, VERSIONS, VersionedVault, vault_of
 
 from holdfast.server.rollback.report import Report
 

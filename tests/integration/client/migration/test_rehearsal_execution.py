@@ -8,9 +8,9 @@ from types import SimpleNamespace
 
 import pytest
 from support.processes.command import run_cli
-from support.rehearsal_estate import rule, token_with
 from support.sample_plugins import binary as plugins
-from support.vault_snapshots import RaftVault, raft_vault
+from support.vault.rehearsal_estate import rule, token_with
+from support.vault.vault_snapshots import RaftVault, raft_vault
 
 from holdfast.client.cli.migrate import rehearsal_output
 from holdfast.client.cli.server import find_holdfastd

@@ -13,14 +13,14 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 from support.differential.aged_objects import written_objects
-from support.openapi import CAPTURE, operations
 from support.processes.command import Holdfast
 from support.processes.fork_server import extend_election_timeouts
 from support.processes.running import running_cluster
-from support.rehearsal_estate import rule, token_with
 from support.servers import slapd
-from support.vault_snapshots import Api
-from support.vault_versions import OLDEST, VERSIONS, vault_of
+from support.vault.openapi import CAPTURE, operations
+from support.vault.rehearsal_estate import rule, token_with
+from support.vault.vault_snapshots import Api
+from support.vault.vault_versions import OLDEST, VERSIONS, vault_of
 
 from holdfast.common.migration.version_table import FIELDS
 from holdfast.common.migration.versions import Version

@@ -14,10 +14,10 @@ from support.differential import Servers
 from support.differential.session import Server
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
-from support.rollbacks import SavedCluster, cut_over
 from support.servers.nosql import PASSWORD, Mongodb, Valkey, mongodb_server, valkey_server
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault"), pytest.mark.timeout(600)]
 

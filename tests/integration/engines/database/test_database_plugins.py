@@ -11,7 +11,7 @@ from support.processes.command import Holdfast
 from support.processes.running import configured, eventually, read_files, running_cluster
 from support.sample_plugins import binary as plugins
 from support.sample_plugins.binary import DATABASE, FileDatabase
-from support.vault_snapshots import Api, raft_vault
+from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.engines.database.credentials import public_key
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from support.differential.servers import prepare_cluster
 from support.processes.running import eventually, started_cluster
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 SPLIT = {"secret_shares": 2, "secret_threshold": 2}
 

@@ -11,7 +11,7 @@ import pytest
 import requests
 from support.processes.running import Running, eventually, own_cluster
 from support.pytest_plugins.modes import SETTING
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 running = own_cluster(1)
 

@@ -15,7 +15,7 @@ import requests
 from support.processes.command import commands
 from support.processes.running import eventually, started_cluster
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 
 class Holder:

@@ -5,7 +5,7 @@ from contextlib import closing
 import pytest
 from support.processes.running import configure, eventually, running_cluster
 from support.released import install
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 pytestmark = [pytest.mark.exhaustive, pytest.mark.vault_mode(True)]
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from support.processes.running import Running, configured, own_cluster, running_cluster
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 running = own_cluster(1)
 

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.twofactor.totp import TOTP
 from msgspec.structs import replace
 from support.processes.command import Holdfast
 from support.processes.running import configured, eventually, running_cluster
-from support.rollbacks import SavedCluster, cut_over
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.cluster.replication.records import ReplicationState, Role
 from holdfast.cluster.snapshot.restore import read_head

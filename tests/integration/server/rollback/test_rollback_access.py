@@ -12,11 +12,11 @@ import pytest
 from support.node.kv import list_rule
 from support.processes.command import CommandResult, Holdfast
 from support.processes.running import configured, running_cluster
-from support.rollbacks import SavedCluster, cut_over
 from support.sample_plugins import binary as plugins
 from support.servers.postgres import CREATION, postgres
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.server.rollback import kinds
 from holdfast.server.rollback.report import Report, Severity

@@ -14,8 +14,8 @@ from integration.server.rollback.test_rollback_parameters import hide_parameters
 from support import released
 from support.processes.running import running_cluster
 from support.pytest_plugins import no_clouds
-from support.rollbacks import SavedCluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 

@@ -17,10 +17,10 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from integration.cluster.seal.test_root_key_rotation import rotate_root_key
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
-from support.rollbacks import InterruptedVault, SavedCluster
 from support.servers.postgres import CREATION, Postgres, postgres
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import InterruptedVault, SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.server.rollback.command import _carry_out
 from holdfast.server.rollback.report import Report

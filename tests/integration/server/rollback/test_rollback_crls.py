@@ -7,9 +7,9 @@ from unittest import mock
 import pytest
 from cryptography import x509
 from support.processes.running import running_cluster
-from support.rollbacks import SavedCluster, cut_over
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.server.rollback import pki, runner
 from holdfast.server.rollback.vault import Vault

@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from integration.server.rollback.test_rollback_late_writes import Cutover
 from support.processes.running import running_cluster
-from support.rollbacks import SavedCluster, cut_over
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.proto.errors import Unavailable
 

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from integration.server.rollback.test_rollback_late_writes import Cutover
 from support.processes.running import eventually, running_cluster
-from support.rollbacks import SavedCluster, cut_over
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, raft_vault
 
 from holdfast.proto.errors import Unavailable
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
-from support.rollbacks import SavedCluster
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.proto.errors import FailedPrecondition
 

@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
-from support.rollbacks import SavedCluster
-from support.vault_snapshots import Api
-from support.vault_versions import ROLLBACK_TARGETS, VersionedVault, vault_of, vault_program
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api
+from support.vault.vault_versions import ROLLBACK_TARGETS, VersionedVault, vault_of, vault_program
 
 from holdfast.common.migration.terms import Terms
 from holdfast.proto.errors import FailedPrecondition, Unavailable

@@ -7,9 +7,9 @@ from unittest import mock
 
 import pytest
 from support.processes.running import running_cluster
-from support.rollbacks import InterruptedVault, SavedCluster
 from support.servers.postgres import postgres
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import InterruptedVault, SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.server.rollback.vault import Vault
 

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import requests
 from support.processes.running import running_cluster
-from support.rollbacks import SavedCluster
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.client.local.node import LOOPBACK
 from holdfast.server.rollback.report import Report

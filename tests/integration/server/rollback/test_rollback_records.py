@@ -17,11 +17,11 @@ import pytest
 from support.processes.command import Holdfast
 from support.processes.running import configured, eventually, running_cluster
 from support.processes.terminal import run_in_terminal
-from support.rollbacks import InterruptedVault, SavedCluster
 from support.sample_plugins import binary as plugins
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
-from support.vault_versions import ROLLBACK_TARGETS, vault_program
+from support.vault.rollbacks import InterruptedVault, SavedCluster
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.vault_versions import ROLLBACK_TARGETS, vault_program
 
 from holdfast.common.migration.versions import Version
 from holdfast.proto.errors import FailedPrecondition, Unavailable

@@ -11,10 +11,10 @@ from support.models.rollback_model import ENGINE_USER, Credential, Model, set_up
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
 from support.pytest_plugins.prerequisites import require
-from support.rollbacks import SavedCluster, cut_over
 from support.servers.postgres import postgres
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, RaftVault, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, RaftVault, raft_vault
 
 from holdfast.proto.errors import Unavailable
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from support.processes.command import Holdfast
 from support.processes.running import eventually, running_cluster
-from support.rollbacks import SavedCluster
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("vault")]
 

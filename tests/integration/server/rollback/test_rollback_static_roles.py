@@ -8,11 +8,11 @@ import pytest
 from integration.engines.test_ldap_engine import PEOPLE, config, logs_in
 from support.processes.command import Holdfast
 from support.processes.running import running_cluster
-from support.rollbacks import SavedCluster, cut_over
 from support.servers.postgres import Postgres, postgres
 from support.servers.slapd import BASE, Slapd, slapd
 from support.servers.vault_server import vault_command
-from support.vault_snapshots import Api, raft_vault
+from support.vault.rollbacks import SavedCluster, cut_over
+from support.vault.vault_snapshots import Api, raft_vault
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive, pytest.mark.requires("vault", "initdb", "slapd")]
 

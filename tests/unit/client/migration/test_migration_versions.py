@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 from support.checkout import ROOT
 from support.inputs.generated_snapshots import translate
-from support.vault_versions import VERSIONS
+from support.vault.vault_versions import VERSIONS
 
 from holdfast.benchmarks.vault_snapshot.writer import SnapshotWriter
 from holdfast.client.migration.snapshot.report import Severity

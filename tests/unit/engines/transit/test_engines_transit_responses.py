@@ -1,6 +1,6 @@
-"""The requests in `support/transit_requests.txt` return the same statuses and fields as in Vault 1.21.4.
+"""The requests in `support/vault/transit_requests.txt` return the same statuses and fields as in Vault 1.21.4.
 
-`support/vault_transit.py` recorded Vault's responses.
+`support/vault/vault_transit.py` recorded Vault's responses.
 """
 
 import asyncio
@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from support.node.core_node import CoreNode
 from support.node.gateway import vault_json_response
-from support.vault_transit import GOLDEN, answers
+from support.vault.vault_transit import GOLDEN, answers
 
 from holdfast.engines.transit import TransitEngine
 

@@ -1,6 +1,6 @@
 """Ciphertexts, signatures and HMACs from Vault 1.21.4 stay valid after a backup restore or key import.
 
-`support/vault_transit.py` generated `support/vault_transit.json` by running Vault.
+`support/vault/vault_transit.py` generated `support/vault/vault_transit.json` by running Vault.
 """
 
 import base64
@@ -13,7 +13,7 @@ import msgspec
 import pytest
 from support.node.core_node import CoreNode
 from support.node.transit import exported_as, imported
-from support.vault_transit import GOLDEN, KEYS, TEXT, uses
+from support.vault.vault_transit import GOLDEN, KEYS, TEXT, uses
 
 from holdfast.engines.transit import TransitEngine
 from holdfast.engines.transit.backup_format import decode_backup, encode_backup

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from functools import cache
 from typing import Any
 
-from support.vault_snapshots import RaftVault
+from support.vault.vault_snapshots import RaftVault
 
 from holdfast.client.migration.json_api import JsonApi
 from holdfast.client.migration.snapshot.importer import open_snapshot

@@ -21,7 +21,7 @@ from support.inputs.client_certificates import Authority, CertificateWithKey
 from support.samples.engines import KEYTAB
 from support.servers import freeradius
 from support.servers.slapd import BASE, PASSWORDS, SEARCHER, slapd
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 UNREACHABLE = "http://127.0.0.1:1"
 PASSWORD = "first-pässword"

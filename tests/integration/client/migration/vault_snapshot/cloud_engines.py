@@ -10,10 +10,10 @@ from typing import Any
 import jwt
 import pytest
 from support.fakes.google_cloud import google_cloud
-from support.imported_engines import differences, raw_prefix, read_raw, recording_server, write_raw
 from support.samples.gcp import ENGINE, one_key
 from support.servers.moto_server import ENVIRONMENT, REGION, moto_server
-from support.vault_snapshots import Api, RaftVault
+from support.vault.imported_engines import differences, raw_prefix, read_raw, recording_server, write_raw
+from support.vault.vault_snapshots import Api, RaftVault
 
 AWS, FEDERATED, GCP, KUBERNETES, RABBITMQ = "aws-prod", "aws-federated", "gcp-prod", "k8s-prod", "broker"
 POLICY = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}]})

@@ -8,7 +8,7 @@ from typing import Any
 
 from support.processes.running import read_files
 from support.processes.terminal import run_in_terminal
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 NAME, VALUE = "name-that-must-stay-hidden", "value-that-must-stay-hidden"
 

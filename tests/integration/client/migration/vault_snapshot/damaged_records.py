@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import pytest
 from support.processes.running import eventually
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 from holdfast.client.migration.snapshot.archive import Archive
 from holdfast.client.migration.snapshot.barrier import OUTSIDE_BARRIER, Barrier

@@ -6,10 +6,10 @@ from typing import Any
 
 import psycopg
 import pytest
-from support.imported_engines import create_token, differences, lease_exists, raw_prefix, read_raw, write_raw
 from support.processes.running import eventually
 from support.servers.postgres import CREATION, Postgres, postgres
-from support.vault_snapshots import Api, RaftVault
+from support.vault.imported_engines import create_token, differences, lease_exists, raw_prefix, read_raw, write_raw
+from support.vault.vault_snapshots import Api, RaftVault
 
 MOUNT = "sql"
 _DISTANT_MONTH = (datetime.now(UTC).month + 5) % 12 + 1  # no rotation falls due during the tests

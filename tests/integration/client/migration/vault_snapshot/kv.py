@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from support.processes.running import eventually
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 ODD_DATA = {"price": 3.5, "big": 2**53 - 1, "ä<&>": ["x", None, True], "nested": {"empty": {}}}
 V1_PATHS = ("plain", "import-snapshot", "a b/ü%/c", "folder", "folder/below")

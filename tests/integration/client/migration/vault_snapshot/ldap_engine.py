@@ -7,10 +7,10 @@ from typing import Any
 
 import ldap3
 import pytest
-from support.imported_engines import create_token, differences, lease_exists
 from support.processes.running import eventually
 from support.servers.slapd import BASE, MANAGER, PASSWORDS, slapd
-from support.vault_snapshots import Api, RaftVault
+from support.vault.imported_engines import create_token, differences, lease_exists
+from support.vault.vault_snapshots import Api, RaftVault
 
 MOUNT = "directory"
 PEOPLE = f"ou=people,{BASE}"

@@ -8,8 +8,8 @@ import pytest
 import requests
 from cryptography import x509
 from support.clients.acme_client import AcmeClient
-from support.imported_engines import differences, raw_prefix, read_raw, write_raw
-from support.vault_snapshots import Api, RaftVault
+from support.vault.imported_engines import differences, raw_prefix, read_raw, write_raw
+from support.vault.vault_snapshots import Api, RaftVault
 
 MOUNT, LEGACY, BROKEN = "ca", "ca-legacy", "ca-broken"
 URL = f"https://ca.example.test/v1/{MOUNT}"

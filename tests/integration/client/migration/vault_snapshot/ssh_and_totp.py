@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_ssh_public_identity
-from support.imported_engines import differences
-from support.vault_snapshots import Api, RaftVault
+from support.vault.imported_engines import differences
+from support.vault.vault_snapshots import Api, RaftVault
 
 from holdfast.engines.ssh import keys
 

@@ -4,7 +4,7 @@ import json
 from contextlib import ExitStack
 from typing import Any
 
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 PASSWORD_POLICY = 'length = 12\nrule "charset" { charset = "xyz" }'
 

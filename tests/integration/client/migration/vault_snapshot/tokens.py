@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any
 
 import pytest
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 POLICY = """
 path "auth/token/create" { capabilities = ["update"] }

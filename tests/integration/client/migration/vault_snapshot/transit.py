@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from support.imported_engines import differences, raw_prefix, read_raw, write_raw
-from support.vault_snapshots import Api, RaftVault
+from support.vault.imported_engines import differences, raw_prefix, read_raw, write_raw
+from support.vault.vault_snapshots import Api, RaftVault
 
 MOUNT = "crypto"
 VERSIONS = 5000

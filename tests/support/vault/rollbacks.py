@@ -11,7 +11,7 @@ from typing import Any
 
 from support.processes.command import CommandResult, Holdfast
 from support.processes.running import Running
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 from holdfast.cluster.runtime import Runtime
 from holdfast.proto.errors import Unavailable

@@ -12,7 +12,7 @@ import jwt
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from support.servers import slapd
-from support.vault_snapshots import RaftVault, raft_vault
+from support.vault.vault_snapshots import RaftVault, raft_vault
 
 SECRET = "plaintext-of-a-secret"
 MARKUP = '<img src=x onerror="alert(1)">'

@@ -12,7 +12,7 @@ import pytest
 from support.processes.running import eventually
 from support.pytest_plugins.prerequisites import require
 from support.servers.consul_server import TOKEN, Consul, consul_server
-from support.vault_snapshots import Api, RaftVault
+from support.vault.vault_snapshots import Api, RaftVault
 
 from holdfast.common.migration.versions import TESTED_IMPORTS, TESTED_ROLLBACKS, format_number
 

@@ -9,7 +9,7 @@ from datetime import datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from support.vault_snapshots import Api
+from support.vault.vault_snapshots import Api
 
 
 def differences(vault: Api, cluster: Api, path: str, *ignored: str) -> dict[str, tuple[Any, Any]]:

@@ -16,10 +16,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from support.openapi import CAPTURE, NOT_IN_VAULT, Operation, operations
 from support.processes.http_node import Node
 from support.pytest_plugins.prerequisites import require
-from support.vault_snapshots import Api, raft_vault
+from support.vault.openapi import CAPTURE, NOT_IN_VAULT, Operation, operations
+from support.vault.vault_snapshots import Api, raft_vault
 
 CAPABILITIES = ("read", "list", "update", "create", "patch", "delete")
 _LIKELY = {"GET": ["read"], "LIST": ["list"], "POST": ["update", "create"], "PATCH": ["patch"], "DELETE": ["delete"]}
@@ -67,7 +67,7 @@ def sweep(*options: str) -> Needs:
     """Run this program in its own network namespace. options: see `main`."""
     isolated = [require("unshare"), "--map-root-user", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
     command = [*isolated, sys.executable, "-m", __name__, *options]
-    done = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False)
+    done = subprocess.run(command, cwd=Path(__file__).parents[2], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)
 

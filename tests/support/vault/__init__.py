@@ -1,0 +1,1 @@
+"""Comparisons with a real Vault, and migrations from it and back to it."""
