@@ -10,17 +10,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from support import api_surface
 from support.processes.command import run_cli
 from support.processes.http_node import Node
 from support.processes.running import Running, eventually
-from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, extract, self_initialized, source_path
+from support.released import RELEASED, RELEASES, SUPPORTED_LEVELS, api_surface, extract, self_initialized, source_path
 from support.released import level_2 as released_level_2
 from support.released import level_3 as released_level_3
 from support.released import level_4 as released_level_4
 from support.released import level_5 as released_level_5
 from support.released import state as released_state
-from support.surface import surface
+from support.released.surface import surface
 
 from holdfast.client.local import LocalCluster
 from holdfast.storage.feature_level import NEWEST_LEVEL

@@ -9,9 +9,9 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 import botocore.session
-from support.api_surface import AZURE
 from support.node.core_node import CoreNode
 from support.node.declared import fitting, mounted
+from support.released.api_surface import AZURE
 from support.samples.pki import authority
 from support.vault.vault_transit import GOLDEN
 from support.vault_guarantees.objects import DIGEST, MOUNTS, POLICY
