@@ -18,8 +18,8 @@ from support.processes.running import (
     running_cluster,
     write_probe_secret,
 )
+from support.processes.trimmed import events, last_index, write_until_trimmed
 from support.released import install
-from support.trimmed import events, last_index, write_until_trimmed
 
 from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode

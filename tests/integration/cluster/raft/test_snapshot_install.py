@@ -3,7 +3,7 @@
 import pytest
 from support.processes.fork_server import snapshots_incomplete
 from support.processes.running import Running, assert_nothing_lost, eventually, own_cluster
-from support.trimmed import away_until_trimmed, events, prepare, with_small_tail
+from support.processes.trimmed import away_until_trimmed, events, prepare, with_small_tail
 
 from holdfast.client.local.node import LocalNode, free_ports
 

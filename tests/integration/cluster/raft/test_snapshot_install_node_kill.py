@@ -9,7 +9,7 @@ import pytest
 from support.processes.fork_server import snapshots_incomplete
 from support.processes.replicas import assert_all_equal
 from support.processes.running import Running, assert_nothing_lost, eventually, own_cluster
-from support.trimmed import away_until_trimmed, events, prepare
+from support.processes.trimmed import away_until_trimmed, events, prepare
 
 pytestmark = [pytest.mark.slow, pytest.mark.exhaustive]
 

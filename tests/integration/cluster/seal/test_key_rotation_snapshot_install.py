@@ -5,7 +5,7 @@ import threading
 import pytest
 from support.processes.partition import partitionable_cluster
 from support.processes.running import eventually
-from support.trimmed import last_index, trimmed_beyond
+from support.processes.trimmed import last_index, trimmed_beyond
 
 from holdfast.client import errors
 
