@@ -8,7 +8,7 @@ MUTANTS = (
         "role_configures_any_key_setting",
         "a Crypto Officer makes a key exportable",
         Edit("server/azure_vault/roles.py", "_to_policy", "pattern == _KEY_CONFIG", "False"),
-        ("tests/unit/server/test_azure_vault_roles.py::test_no_role_exports_keys_or_changes_the_vault",),
+        ("tests/unit/server/azure_vault/test_roles.py::test_no_role_exports_keys_or_changes_the_vault",),
     ),
     Mutant(
         "network_rule_covers_one_mount",
@@ -19,7 +19,7 @@ MUTANTS = (
             "_write_rule(state, mount, cidrs, 'enforced')",
             "_write_rule(state, state.mounts[0], cidrs, 'enforced')",
         ),
-        ("tests/unit/server/test_azure_vault_plans.py::test_excluded_operator_suspends_and_restores_the_rules",),
+        ("tests/unit/server/azure_vault/test_plans.py::test_excluded_operator_suspends_and_restores_the_rules",),
     ),
     Mutant(
         "vault_adopted_without_consent",

@@ -60,7 +60,7 @@ MUTANTS = (
         Edit("server/clock/sync.py", "ClockSync._serve", "query.hold is not None and not self.has_time()", "False"),
         (
             (
-                "tests/unit/server/test_server_clock.py"
+                "tests/unit/server/clock/test_estimate.py"
                 "::test_leader_that_was_down_takes_over_the_hold_of_its_followers_and_can_end_it"
             ),
         ),

@@ -3,7 +3,7 @@
 from mutants.edit import Edit
 from mutants.mutant import Mutant, raft, unit
 
-_DISK = "tests/unit/server/test_server_disk.py::test_"
+_DISK = "tests/unit/server/process/test_disk.py::test_"
 _ONCE = "tests/unit/core/pipeline/test_core_exactly_once.py::test_"
 
 MUTANTS = (

@@ -4,7 +4,7 @@ from mutants.edit import Edit
 from mutants.mutant import Mutant
 
 _MONITOR = "server/service/monitor.py"
-_TEST = "tests/unit/server/test_service_summary.py::test_"
+_TEST = "tests/unit/server/service/test_summary.py::test_"
 _AUDIT = (_TEST + "audit_outage_makes_node_unready_until_it_recovers_without_traffic",)
 _SEALED = (_TEST + "sealed_followers_lower_tolerance_and_are_not_removed",)
 

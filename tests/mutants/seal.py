@@ -5,7 +5,7 @@ from mutants.mutant import Mutant
 
 _PROPERTIES = "tests/property/cluster/seal/test_seal_quorum_watch_properties.py::test_"
 _GUARD = "tests/unit/cluster/seal/test_seal_quorum_guard.py::test_"
-_ENROLMENT = "tests/unit/server/test_provider_enrolment.py::test_"
+_ENROLMENT = "tests/unit/server/seal/test_provider_enrolment.py::test_"
 _KEY_MANAGER = "tests/unit/cluster/seal/test_seal_key_manager.py::test_"
 
 MUTANTS = (

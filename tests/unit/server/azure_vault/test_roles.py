@@ -142,5 +142,5 @@ async def test_no_role_exports_keys_or_changes_the_vault() -> None:
 
 
 def test_every_role_is_tested_and_documented() -> None:
-    page = (Path(__file__).parents[3] / "docs/reference/azure-key-vault.md").read_text()
+    page = (Path(__file__).parents[4] / "docs/reference/azure-key-vault.md").read_text()
     assert set(re.findall(r"`(key-vault-[a-z-]+)`", page)) == {f"key-vault-{role}" for role in ACTIONS} == set(POLICIES)
