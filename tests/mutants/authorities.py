@@ -16,7 +16,7 @@ MUTANTS = (
             "if not cas or is_signed_by(crl, cas[0]):\n"
             "    return listed.names_exactly(certificate.issuer.public_bytes(), key_id_of(certificate))",
         ),
-        ("tests/unit/auth/test_auth_cert_reissued_ca.py::test_revocation_applies_at_each_place_in_the_chain",),
+        ("tests/unit/auth/cert/test_reissued_ca.py::test_revocation_applies_at_each_place_in_the_chain",),
     ),
     Mutant(
         "authorities_namesake_is_taken_for_a_root",

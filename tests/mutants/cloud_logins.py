@@ -13,13 +13,13 @@ MUTANTS = (
             "if account or IMPORTED not in metadata: _check_own_project(role, project)",
             "pass",
         ),
-        ("tests/unit/auth/test_auth_gcp_projects.py::test_foreign_account_on_an_instance_is_rejected",),
+        ("tests/unit/auth/gcp/test_projects.py::test_foreign_account_on_an_instance_is_rejected",),
     ),
     Mutant(
         "cloud_login_needs_every_project",
         "a lookup in one project locks out those without the permission",
         Edit("auth/gcp/existence.py", "Lookups._run", "isinstance(obstacle, _LacksPermission)", "False"),
-        ("tests/unit/auth/test_auth_gcp_projects.py::test_project_without_the_permission_is_skipped_and_stays_listed",),
+        ("tests/unit/auth/gcp/test_projects.py::test_project_without_the_permission_is_skipped_and_stays_listed",),
     ),
     Mutant(
         "cloud_login_needs_the_primary",

@@ -28,7 +28,7 @@ UNCHECKED_RENEWAL = Mutant(
         "await _check_identity(ctx, view, await load_config(view), role, metadata)",
         "None",
     ),
-    ("tests/unit/auth/test_auth_gcp_existence.py::test_another_instance_of_the_same_name_is_rejected",),
+    ("tests/unit/auth/gcp/test_existence.py::test_another_instance_of_the_same_name_is_rejected",),
 )
 
 MUTANTS = (SKIPPED_REMOVALS, DISCARDED_OBLIGATIONS, UNCHECKED_RENEWAL)

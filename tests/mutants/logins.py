@@ -5,7 +5,7 @@ from mutants.mutant import Mutant
 
 
 def _approle(name: str) -> tuple[str, ...]:
-    return (f"tests/unit/auth/test_auth_approle.py::test_{name}",)
+    return (f"tests/unit/auth/approle/test_roles.py::test_{name}",)
 
 
 MUTANTS = (

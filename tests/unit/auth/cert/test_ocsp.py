@@ -1,4 +1,4 @@
-"""Which OCSP responses a certificate login trusts. test_auth_cert.py also queries OpenSSL's responder."""
+"""Which OCSP responses a certificate login trusts. test_logins.py also queries OpenSSL's responder."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
