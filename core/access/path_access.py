@@ -1,8 +1,8 @@
 """Finds the policies, groups, entities, roles and tokens that allow an operation on a path.
 
 Every policy, group, entity, role and token is evaluated, with one verdict per policy set unless a template may match.
-An engine that denies requests itself supplies the denial as a predicate (`plugin/internal/restrictions.py`), which is loaded
-once.
+An engine that denies requests itself supplies the denial as a predicate (`plugin/internal/restrictions.py`), which is
+loaded once.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Builds the index of each large folder whose check declares one (`core/plugin/helpers/candidate_index.py`), on the leader.
+"""Builds the index of each large folder whose check declares one (`plugin/helpers/candidate_index.py`), on the leader.
 
 The position is kept in memory, so a new leader repeats an unfinished scan. A small folder is cheap to scan, and gets
 no index. Its size is checked again after `RECORDS_MIN` writes.

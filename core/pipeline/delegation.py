@@ -1,4 +1,7 @@
-"""Authorizes and audits the requests that a delegating handler makes for its caller. See `plugin/internal/delegation.py`."""
+"""Authorizes and audits the requests that a delegating handler makes for its caller.
+
+See `plugin/internal/delegation.py`.
+"""
 
 from __future__ import annotations
 

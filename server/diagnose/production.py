@@ -1,6 +1,7 @@
 """Checks a node's configuration against docs/operations/production-checklist.md.
 
-A node serves without these settings, so they only warn. `client/cli/operator/production.py` checks the items of the whole cluster.
+A node serves without these settings, so they only warn. `client/cli/operator/production.py` checks the items
+of the whole cluster.
 """
 
 from __future__ import annotations

@@ -1,5 +1,8 @@
-"""Two clusters of three nodes replicate plain writes while their leaders change: see `support/virtual/replication_story.py`.
-Everything else about replication is in `test_replication_simulation.py`, whose clusters have one node."""
+"""Two clusters of three nodes replicate plain writes while their leaders change.
+
+See `support/virtual/replication_story.py`. Everything else about replication is in `test_replication_simulation.py`,
+whose clusters have one node.
+"""
 
 import pytest
 import structlog

@@ -1,4 +1,6 @@
-"""Measure the peer network between two processes on loopback: `python tests/support/network/measure_peers.py [asyncio|uvloop]`.
+"""Measure the peer network between two processes on loopback.
+
+    python tests/support/network/measure_peers.py [asyncio|uvloop]
 
 Prints messages a second for 256-byte Raft messages, sent in bursts as a leader does, and the round trip of a call.
 """

@@ -1,4 +1,4 @@
-"""One keep-alive HTTP server for all rows. Beyond `support.network.integrations`, it mocks S3 and three key services."""
+"""One keep-alive HTTP server for all rows. Beyond `network/integrations.py`, it mocks S3 and three key services."""
 
 import asyncio
 import contextlib

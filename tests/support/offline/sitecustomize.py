@@ -1,6 +1,6 @@
 """Makes the default endpoints of clouds, and their metadata services, unresolvable in this Python process.
 
-`support.pytest_plugins.no_clouds` puts this folder on PYTHONPATH. A proxy variable would not do, because a node ignores it. Every
+`no_clouds.py` puts this folder on PYTHONPATH. A proxy variable would not do, because a node ignores it. Every
 interpreter imports this module at startup, so it imports nothing that is slow or that a test expects to be absent.
 """
 

@@ -1,6 +1,7 @@
 """Test vectors from Vault's transit engine, and their generator.
 
-`python -m support.vault.vault_transit ADDRESS TOKEN` requests them from `vault server -dev` and writes `vault_transit.json`.
+`python -m support.vault.vault_transit ADDRESS TOKEN` requests them from `vault server -dev` and writes
+`vault_transit.json`.
 """
 
 from __future__ import annotations

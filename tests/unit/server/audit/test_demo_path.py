@@ -8,7 +8,7 @@ from holdfast.audit_devices.common.destinations import Destinations
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.audit import settings as audit_settings
 
-PACKAGE = Path(audit_settings.__file__).parents[1]
+PACKAGE = Path(audit_settings.__file__).parents[2]
 
 
 def check(config_file: Path, log: str) -> None:
