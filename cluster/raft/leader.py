@@ -271,7 +271,7 @@ class Leadership:
         assert entry is not None, "what is being committed is in the log"
         for node_id, progress in self.progress.items():
             if progress.connected and progress.mode is Mode.PIPELINE:
-                self._send(node_id, Commit(self._term, self.commit, entry.term))
+                self._send(node_id, Commit(term=self._term, index=self.commit, index_term=entry.term))
 
     def _replicate(self, node_id: str, progress: Progress, *, heartbeat: bool) -> None:
         while True:
@@ -421,7 +421,7 @@ class Leadership:
             self._transfer, self.transfer_target = Transfer.NONE, ""
         elif self._transfer is Transfer.CATCHING_UP and progress.match == self._journal.last_index:
             self.end_lease()
-            if self._send(self.transfer_target, TimeoutNow(self._term)):
+            if self._send(self.transfer_target, TimeoutNow(term=self._term)):
                 self._transfer = Transfer.ASKED
                 self.successor_notified = True
 

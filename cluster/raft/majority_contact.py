@@ -69,7 +69,7 @@ class MajorityContact:
         self._responses = {node_id: response for node_id, response in self._responses.items() if node_id in peers}
         if (own := self._report_to(self._self_id)) is not None:
             self._responses[self._self_id] = _Response(now_s, own)
-        message = ReadIndex(self._journal.getCurrentTerm(), question, is_challenge=True)
+        message = ReadIndex(term=self._journal.getCurrentTerm(), question=question, is_challenge=True)
         for node_id in peers:
             self._send(node_id, message)
 
@@ -83,7 +83,12 @@ class MajorityContact:
         """Handle a message for which `owns` is true, from a node of the same history."""
         if isinstance(message, ReadIndex):
             if (report := self._report_to(node_id)) is not None:
-                self._send(node_id, ReadIndexReply(self._journal.getCurrentTerm(), message.question, None, report))
+                self._send(
+                    node_id,
+                    ReadIndexReply(
+                        term=self._journal.getCurrentTerm(), question=message.question, index=None, report=report
+                    ),
+                )
         elif isinstance(message, ReadIndexReply) and message.report is not None:
             self._record(node_id, _Response(self._sent_s[message.question], message.report))
 
@@ -95,7 +100,9 @@ class MajorityContact:
             return None
         if not journal.log_complete:
             return None
-        return LogReport(journal.last.term, journal.last.index, journal.configurations.voters)
+        return LogReport(
+            last_term=journal.last.term, last_index=journal.last.index, voters=journal.configurations.voters
+        )
 
     def _record(self, node_id: str, response: _Response) -> None:
         self._responses[node_id] = response

@@ -2,6 +2,8 @@
 
 Every message carries the sender's term. Decoding checks types, ranges, sizes and the sequence of entries. An invalid
 message raises `MalformedMessage`, and the links then close the session.
+
+A message is encoded as an array, so the order of its fields is part of the wire format.
 """
 
 from __future__ import annotations
@@ -44,7 +46,7 @@ class MalformedMessage(ValueError):
     """The bytes are not a valid Raft message. The session that delivered them must be closed."""
 
 
-class PreVote(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
+class PreVote(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=1, gc=False):
     """A pre-vote request for `term`, the sender's term plus one. It changes no state (Raft thesis 9.6).
 
     A node that cannot vote sends term 0, only to learn the current term and members.
@@ -60,7 +62,7 @@ class PreVote(msgspec.Struct, frozen=True, array_like=True, tag=1, gc=False):
     founding: bool = False
 
 
-class PreVoteReply(msgspec.Struct, frozen=True, array_like=True, tag=2):
+class PreVoteReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=2):
     """The response to a PreVote.
 
     term: the sender's term.
@@ -76,7 +78,7 @@ class PreVoteReply(msgspec.Struct, frozen=True, array_like=True, tag=2):
     founded: bool = False
 
 
-class Vote(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
+class Vote(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=3, gc=False):
     """Raft's RequestVote message, with the fields of a pre-vote request (PreVote).
 
     transfer: the leader requested this election, so voters do not reject it for having a current leader.
@@ -90,14 +92,14 @@ class Vote(msgspec.Struct, frozen=True, array_like=True, tag=3, gc=False):
     founding: bool = False
 
 
-class VoteReply(msgspec.Struct, frozen=True, array_like=True, tag=4, gc=False):
+class VoteReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=4, gc=False):
     """The response to a Vote, sent once the vote is durable."""
 
     term: Count
     granted: bool
 
 
-class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
+class Append(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=5):
     """AppendEntries, also used as the heartbeat.
 
     prev_*: the position before the entries; the digest proves that both logs are identical up to there.
@@ -131,7 +133,7 @@ class Append(msgspec.Struct, frozen=True, array_like=True, tag=5):
     slow_sync_ms: Count = 0
 
 
-class SuccessorReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class SuccessorReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """What a leader with a slow disk needs to choose a successor.
 
     sync_ms: how long the sender's syncs take.
@@ -142,7 +144,7 @@ class SuccessorReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
     connected: Names
 
 
-class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False):
+class AppendReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=6, gc=False):
     """The response to an Append, sent once everything that it acknowledges is durable.
 
     accepted: the log matches the leader's up to `index`. Otherwise `rejected` is the index that did not match, and
@@ -168,7 +170,7 @@ class AppendReply(msgspec.Struct, frozen=True, array_like=True, tag=6, gc=False)
     report: SuccessorReport | None = None
 
 
-class Commit(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):
+class Commit(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=7, gc=False):
     """The entry at (`index`, `index_term`) is committed. There is no response."""
 
     term: Count
@@ -176,13 +178,13 @@ class Commit(msgspec.Struct, frozen=True, array_like=True, tag=7, gc=False):
     index_term: Count
 
 
-class TimeoutNow(msgspec.Struct, frozen=True, array_like=True, tag=8, gc=False):
+class TimeoutNow(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=8, gc=False):
     """The leader tells the receiver to start an election immediately (Raft thesis 3.10)."""
 
     term: Count
 
 
-class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
+class ReadIndex(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=9, gc=False):
     """A follower's request for the index that it must apply before reading (Raft thesis 6.4), shared by many reads.
 
     question: the request id.
@@ -197,7 +199,7 @@ class ReadIndex(msgspec.Struct, frozen=True, array_like=True, tag=9, gc=False):
     is_challenge: bool = False
 
 
-class LogReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
+class LogReport(msgspec.Struct, frozen=True, kw_only=True, array_like=True, gc=False):
     """The end of a member's log, durable or not, and the voters at that position."""
 
     last_term: Count
@@ -210,7 +212,7 @@ class LogReport(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.last_term, self.last_index
 
 
-class ReadIndexReply(msgspec.Struct, frozen=True, array_like=True, tag=10, gc=False):
+class ReadIndexReply(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=10, gc=False):
     """The response to a ReadIndex. `index` is None if the sender is not the leader.
 
     report: the response to a challenge, which never has an index.
@@ -222,7 +224,7 @@ class ReadIndexReply(msgspec.Struct, frozen=True, array_like=True, tag=10, gc=Fa
     report: LogReport | None = None
 
 
-class SnapshotOffer(msgspec.Struct, frozen=True, array_like=True, tag=20):
+class SnapshotOffer(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=20):
     """The leader offers a snapshot to a member that needs compacted entries.
 
     The offer is repeated with the next `attempt` whenever the transfer stalls; the response says where to resume.
@@ -240,7 +242,7 @@ class SnapshotOffer(msgspec.Struct, frozen=True, array_like=True, tag=20):
     state_digest: Digest
 
 
-class SnapshotChunk(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=False):
+class SnapshotChunk(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=21, gc=False):
     """A chunk of a snapshot.
 
     check: CRC-32 of the offset and the data.
@@ -255,7 +257,7 @@ class SnapshotChunk(msgspec.Struct, frozen=True, array_like=True, tag=21, gc=Fal
     digest: Sha256 = b""
 
 
-class SnapshotProgress(msgspec.Struct, frozen=True, array_like=True, tag=22, gc=False):
+class SnapshotProgress(msgspec.Struct, frozen=True, kw_only=True, array_like=True, tag=22, gc=False):
     """How many bytes of the snapshot the member has. `attempt` identifies the latest offer that it has seen."""
 
     term: Count

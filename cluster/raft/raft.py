@@ -714,19 +714,26 @@ class Raft(Chassis):
             return
         if not self.is_voter:
             for voter in self._other_voters():
-                self._send(voter, PreVote(0, 0, 0))
+                self._send(voter, PreVote(term=0, last_index=0, last_term=0))
             return
         if self.role is Role.CANDIDATE:
             self.set_role(Role.FOLLOWER)
         if not self._may_campaign:
             self._announce_new_disk()
             for voter in self._other_voters():
-                self._send(voter, PreVote(0, 0, 0))
+                self._send(voter, PreVote(term=0, last_index=0, last_term=0))
             return
         self._campaign.begin(Phase.PRE_VOTE, self.term + 1)
         last = self.log.last
         for voter in self._other_voters():
-            self._send(voter, PreVote(self.term + 1, last.index, last.term, self._address, not self.log.founded))
+            request = PreVote(
+                term=self.term + 1,
+                last_index=last.index,
+                last_term=last.term,
+                address=self._address,
+                founding=not self.log.founded,
+            )
+            self._send(voter, request)
         if self._campaign.granted(Phase.PRE_VOTE, self.term + 1, self.node_id, self.log.configurations.voters):
             self._become_candidate(transfer=False)
 
@@ -741,8 +748,16 @@ class Raft(Chassis):
         self._campaign.begin(Phase.VOTE, self.term)
         last = self.log.last
         for voter in self._other_voters():
-            self._post(voter, Vote(self.term, last.index, last.term, transfer, self._address, founding))
-        self._post(self.node_id, VoteReply(self.term, granted=True))
+            request = Vote(
+                term=self.term,
+                last_index=last.index,
+                last_term=last.term,
+                transfer=transfer,
+                address=self._address,
+                founding=founding,
+            )
+            self._post(voter, request)
+        self._post(self.node_id, VoteReply(term=self.term, granted=True))
 
     def _drop_late_campaign(self) -> None:
         """End a campaign that is past its deadline, even if no tick has noticed: the process may have been paused while
@@ -810,7 +825,10 @@ class Raft(Chassis):
         )
         granted = granted and not self._awaits_leader(self._clock())
         contacts = () if granted else self.log.configurations.current.contacts
-        self._send(node_id, PreVoteReply(self.term, message.term, granted, contacts, self.log.founded))
+        reply = PreVoteReply(
+            term=self.term, asked_term=message.term, granted=granted, contacts=contacts, founded=self.log.founded
+        )
+        self._send(node_id, reply)
 
     def _on_pre_vote_reply(self, node_id: str, message: PreVoteReply) -> None:
         if message.founded:
@@ -847,7 +865,7 @@ class Raft(Chassis):
             self.set_term(self.term, node_id)
             self._campaign.end()
             self._reset_election_timer(self._clock())
-        self._post(node_id, VoteReply(self.term, granted))
+        self._post(node_id, VoteReply(term=self.term, granted=granted))
 
     def _on_vote_reply(self, node_id: str, message: VoteReply) -> None:
         if message.term > self.term:
@@ -896,7 +914,10 @@ class Raft(Chassis):
 
     def _on_append(self, node_id: str, message: Append) -> None:
         if not self._from_leader(node_id, message.term):
-            self._reply(node_id, AppendReply(self.term, False, 0, 0, 0, self.eligible), entries_durable=True)
+            rejection = AppendReply(
+                term=self.term, accepted=False, index=0, rejected=0, round=0, eligible=self.eligible
+            )
+            self._reply(node_id, rejection, entries_durable=True)
             return
         self._contact.reported(self.leader_contact_s - message.quorum_age_ms / 1000)
         self._is_far = self.node_id in message.far
@@ -950,22 +971,22 @@ class Raft(Chassis):
     def _append_reply(self, message: Append, *, accepted: bool, index: int) -> AppendReply:
         rejected = 0 if accepted else message.prev_index
         return AppendReply(
-            self.term,
-            accepted,
-            index,
-            rejected,
-            message.round,
-            self.eligible,
-            self._state_report(),
-            int(self._timing.election_min_s * 1000),
-            self.log.required_index(self.term),
-            self.low_on_disk,
-            self._successor_report() if message.slow_sync_ms else None,
+            term=self.term,
+            accepted=accepted,
+            index=index,
+            rejected=rejected,
+            round=message.round,
+            eligible=self.eligible,
+            state=self._state_report(),
+            votes_held_ms=int(self._timing.election_min_s * 1000),
+            owes=self.log.required_index(self.term),
+            low_on_disk=self.low_on_disk,
+            report=self._successor_report() if message.slow_sync_ms else None,
         )
 
     def _successor_report(self) -> SuccessorReport:
         connected = tuple(filter(self.is_connected, self._other_voters()))
-        return SuccessorReport(round(self.disk.sync_s(self._clock()) * 1000), connected)
+        return SuccessorReport(sync_ms=round(self.disk.sync_s(self._clock()) * 1000), connected=connected)
 
     def _reply(self, node_id: str, reply: AppendReply, *, entries_durable: bool) -> None:
         """Send the reply immediately if everything it acknowledges is durable, otherwise after the next sync."""
@@ -1016,13 +1037,13 @@ class Raft(Chassis):
 
     def _on_snapshot_offer(self, node_id: str, message: SnapshotOffer) -> None:
         if not self._from_leader(node_id, message.term):
-            self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))
+            self._send(node_id, SnapshotProgress(term=self.term, id=message.id, attempt=message.attempt, have=0))
         elif not self._needs_no_snapshot(message.at):
             self._receiver.offered(node_id, message)
 
     def _on_snapshot_chunk(self, node_id: str, message: SnapshotChunk) -> None:
         if not self._from_leader(node_id, message.term):
-            self._send(node_id, SnapshotProgress(self.term, message.id, 0, 0))
+            self._send(node_id, SnapshotProgress(term=self.term, id=message.id, attempt=0, have=0))
         else:
             self._receiver.received(node_id, message)
 
@@ -1079,7 +1100,7 @@ class Raft(Chassis):
             _log.error("disk_stalled_leader_steps_down", term=self.term)
             self._become_follower(self.term, "")
             for voter in self._other_voters():  # this node will not campaign, so tell the others not to wait for it
-                self._send(voter, PreVote(0, 0, 0))
+                self._send(voter, PreVote(term=0, last_index=0, last_term=0))
 
     @property
     def eligible(self) -> bool:

@@ -67,14 +67,14 @@ class ReadIndexQueries:
         leader_id = self._leader_id()
         question = self._contact.question_due(now_s) if leader_id else None
         if question is not None:
-            sent = self._send(leader_id, ReadIndex(self._term(), question, round=True))
+            sent = self._send(leader_id, ReadIndex(term=self._term(), question=question, round=True))
             self._contact.record_request(now_s, sent=sent)
 
     def _ask(self, question: int) -> bool:
         """Send the ReadIndex request with id `question` to the leader. Return False if the leader is unreachable."""
         leadership = self._leadership()
         if leadership is None:
-            return self._send(self._leader_id(), ReadIndex(self._term(), question))
+            return self._send(self._leader_id(), ReadIndex(term=self._term(), question=question))
         if leadership.read_ready and leadership.holds_lease(self._clock()):
             self._answered(question, leadership.commit)
             return True
@@ -99,12 +99,12 @@ class ReadIndexQueries:
         """Handle a member's ReadIndex request."""
         leadership = self._leadership()
         if leadership is None:
-            self._send(node_id, ReadIndexReply(self._term(), message.question, None))
+            self._send(node_id, ReadIndexReply(term=self._term(), question=message.question, index=None))
             return
 
         def answer(index: int | None) -> None:
             leadership.send_commit_first()
-            self._send(node_id, ReadIndexReply(self._term(), message.question, index))
+            self._send(node_id, ReadIndexReply(term=self._term(), question=message.question, index=index))
 
         if not message.round and leadership.read_ready and leadership.holds_lease(self._clock()):
             answer(leadership.commit)

@@ -119,7 +119,10 @@ class SnapshotReceiver:
         self._report(current)
 
     def _report(self, current: IncomingSnapshot) -> None:
-        self._send(current.sender, SnapshotProgress(self._term(), current.id, current.attempt, current.have))
+        self._send(
+            current.sender,
+            SnapshotProgress(term=self._term(), id=current.id, attempt=current.attempt, have=current.have),
+        )
 
     def received(self, sender: str, chunk: SnapshotChunk) -> None:
         """Handle a chunk, ignoring it if it is out of order. Raise MalformedMessage if it is corrupt."""

@@ -244,13 +244,13 @@ class SnapshotSender:
                 self._set_next_goal(transfer, now_s)
             transfer.attempt = self._attempts
             offer = SnapshotOffer(
-                self._term,
-                snapshot.id,
-                transfer.attempt,
-                snapshot.at,
-                snapshot.members,
-                snapshot.copy.files,
-                snapshot.state_digest,
+                term=self._term,
+                id=snapshot.id,
+                attempt=transfer.attempt,
+                at=snapshot.at,
+                members=snapshot.members,
+                files=snapshot.copy.files,
+                state_digest=snapshot.state_digest,
             )
             self._send(transfer.member, offer)
         in_flight = transfer.next - transfer.acknowledged
@@ -289,7 +289,14 @@ class SnapshotSender:
                 self._drop_snapshot()
             elif self._transfer is transfer and transfer.begun and transfer.next == offset:
                 data, digest = parts[0]
-                chunk = SnapshotChunk(self._term, snapshot.id, offset, data, chunk_checksum(offset, data), digest)
+                chunk = SnapshotChunk(
+                    term=self._term,
+                    id=snapshot.id,
+                    offset=offset,
+                    data=data,
+                    check=chunk_checksum(offset, data),
+                    digest=digest,
+                )
                 if self._send(transfer.member, chunk):
                     transfer.next = offset + len(data)
                 self._wake()

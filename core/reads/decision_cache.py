@@ -97,7 +97,7 @@ class BatchRoute(Redacted, frozen=True, kw_only=True):
         )
 
 
-class SharedDecision(Redacted, frozen=True, eq=False):
+class SharedDecision(Redacted, frozen=True, kw_only=True, eq=False):
     """A cached authorization and routing result that all tokens with equal policies share."""
 
     match: MatchedPath
@@ -171,16 +171,16 @@ class DecisionCache:
         if session is not _NO_SESSION:
             audit_context = audit_context._replace(token=None, identity_policies=(), audit_caller=None)
         decision = SharedDecision(
-            target.match,
-            target.namespace_path,
-            target.vault_mode,
-            admitted.context.auth_mounts,
-            admitted.context.caller.sudo,
-            audit_context,
-            same_for_siblings,
-            admitted.route.spec,
-            None if request.data else admitted.route.data,
-            batch,
+            match=target.match,
+            namespace_path=target.namespace_path,
+            vault_mode=target.vault_mode,
+            auth_mounts=admitted.context.auth_mounts,
+            has_sudo=admitted.context.caller.sudo,
+            audit_context=audit_context,
+            for_folder=same_for_siblings,
+            spec=admitted.route.spec,
+            defaults=None if request.data else admitted.route.data,
+            batch=batch,
         )
         path = _folder(request.path) if same_for_siblings else request.path
         key = _decision_key(session, request, operation, path)

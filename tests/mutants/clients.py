@@ -63,8 +63,8 @@ MUTANTS = (
         Edit(
             raft("read_index"),
             "ReadIndexQueries.on_read_index",
-            "ReadIndexReply(self._term(), message.question, None)",
-            "ReadIndexReply(self._term(), message.question, 0)",
+            "ReadIndexReply(term=self._term(), question=message.question, index=None)",
+            "ReadIndexReply(term=self._term(), question=message.question, index=0)",
         ),
         (safety("non_leader_rejects_read_index_request"),),
     ),

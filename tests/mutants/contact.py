@@ -39,8 +39,9 @@ MUTANTS = (
         Edit(
             _CONTACT,
             "MajorityContact._report_to",
-            "LogReport(journal.last.term, journal.last.index, journal.configurations.voters)",
-            "LogReport(journal.last.term, journal.last.index, members)",
+            "LogReport(last_term=journal.last.term, last_index=journal.last.index,"
+            " voters=journal.configurations.voters)",
+            "LogReport(last_term=journal.last.term, last_index=journal.last.index, voters=members)",
         ),
         (_PARTITIONS + "non_voters_get_contact_and_give_none",),
     ),

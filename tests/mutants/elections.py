@@ -43,8 +43,8 @@ MUTANTS = (
         Edit(
             raft("raft"),
             "Raft._on_vote",
-            "self._post(node_id, VoteReply(self.term, granted))",
-            "self._send(node_id, VoteReply(self.term, granted))",
+            "self._post(node_id, VoteReply(term=self.term, granted=granted))",
+            "self._send(node_id, VoteReply(term=self.term, granted=granted))",
         ),
         (scene("paper_5_2_one_vote_a_term"), safety("a_vote_is_durable_before_it_is_sent")),
     ),
@@ -54,8 +54,8 @@ MUTANTS = (
         Edit(
             raft("raft"),
             "Raft._become_candidate",
-            "self._post(self.node_id, VoteReply(self.term, granted=True))",
-            "self._on_vote_reply(self.node_id, VoteReply(self.term, granted=True))",
+            "self._post(self.node_id, VoteReply(term=self.term, granted=True))",
+            "self._on_vote_reply(self.node_id, VoteReply(term=self.term, granted=True))",
         ),
         (safety("a_candidates_own_vote_counts_only_when_it_is_durable"), scene("paper_5_2_own_vote")),
     ),

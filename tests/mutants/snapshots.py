@@ -83,11 +83,13 @@ MUTANTS = (
             raft("raft"),
             "Raft._on_snapshot_offer",
             "if not self._from_leader(node_id, message.term):\n"
-            "    self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))\n"
+            "    self._send(node_id, SnapshotProgress(term=self.term, id=message.id,"
+            " attempt=message.attempt, have=0))\n"
             "elif not self._needs_no_snapshot(message.at):\n"
             "    self._receiver.offered(node_id, message)",
             "if message.term < 0:\n"
-            "    self._send(node_id, SnapshotProgress(self.term, message.id, message.attempt, 0))\n"
+            "    self._send(node_id, SnapshotProgress(term=self.term, id=message.id,"
+            " attempt=message.attempt, have=0))\n"
             "elif not self._needs_no_snapshot(message.at):\n"
             "    self._receiver.offered(node_id, message)",
         ),

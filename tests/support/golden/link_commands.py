@@ -74,7 +74,9 @@ class LinkCommands(Commands):
             check = chunk_checksum(chunk.offset, data) if "secretly" in words else chunk.check
             waiting = self.stage.in_flight[link]
             waiting[waiting.index(payload)] = encode_header(split_header(payload)[0]) + messages.encode(
-                SnapshotChunk(chunk.term, chunk.id, chunk.offset, data, check, chunk.digest)
+                SnapshotChunk(
+                    term=chunk.term, id=chunk.id, offset=chunk.offset, data=data, check=check, digest=chunk.digest
+                )
             )
 
     def forge(self, words: list[str]) -> None:

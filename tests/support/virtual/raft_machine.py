@@ -232,11 +232,11 @@ class SingleMachine:
         """Win an election with b's votes, then clear the sent messages. The no-op is not acknowledged yet."""
         self.advance(2.0)
         asked = self.take(messages.PreVote, "b")[-1]
-        self.hear("b", messages.PreVoteReply(self.machine.term, asked.term, granted=True))
+        self.hear("b", messages.PreVoteReply(term=self.machine.term, asked_term=asked.term, granted=True))
         if not self.auto_sync:
             self.sync()
         vote = self.take(Vote, "b")[-1]
-        self.hear("b", VoteReply(vote.term, granted=True))
+        self.hear("b", VoteReply(term=vote.term, granted=True))
         self.tick()
         assert self.machine.leadership is not None
 
@@ -256,7 +256,16 @@ class SingleMachine:
             appends = self.take(Append, peer)
         last = self.machine.log.last_index if index is None else index
         self.hear(
-            peer, AppendReply(self.machine.term, True, last, 0, appends[-1].round, True, votes_held_ms=votes_held_ms)
+            peer,
+            AppendReply(
+                term=self.machine.term,
+                accepted=True,
+                index=last,
+                rejected=0,
+                round=appends[-1].round,
+                eligible=True,
+                votes_held_ms=votes_held_ms,
+            ),
         )
 
     def append(
@@ -281,7 +290,7 @@ class SingleMachine:
     def prove_contact(self, leader: str = "b") -> None:
         """Respond to the probe with which a follower verifies that the leader's messages are fresh."""
         for asked in self.take(ReadIndex, leader):
-            self.hear(leader, ReadIndexReply(self.machine.term, asked.question, 0))
+            self.hear(leader, ReadIndexReply(term=self.machine.term, question=asked.question, index=0))
 
     def propose(self, batch: Batch) -> list[Outcome | HoldfastError]:
         """Propose; the list gets the result when there is one."""

@@ -36,7 +36,17 @@ def test_corrupt_byte_in_append_entries_is_detected_or_harmless(data: st.DataObj
     journal = Journal(MemoryStore(), initial=INITIAL)
     first = journal.last
     entries = entries_of(first, put(b"k", b"v"), put(b"l", b"w"), term=1)
-    append = Append(1, 1, 0, first.digest, 0, 1, 0, 0, entries)
+    append = Append(
+        term=1,
+        prev_index=1,
+        prev_term=0,
+        prev_digest=first.digest,
+        commit=0,
+        round=1,
+        trim=0,
+        quorum_age_ms=0,
+        entries=entries,
+    )
     wire = bytearray(messages.encode(append))
     wire[data.draw(st.integers(0, len(wire) - 1))] ^= data.draw(st.integers(1, 255))
     try:
@@ -153,7 +163,17 @@ def test_append_makes_follower_log_match_leader(kind: str) -> None:
         previous = leader.at(next_index - 1)
         assert previous is not None
         entries = leader.between(next_index, count=9, bytes_max=10_000)
-        append = Append(3, previous.index, previous.term, previous.digest, 0, 1, 0, 0, entries)
+        append = Append(
+            term=3,
+            prev_index=previous.index,
+            prev_term=previous.term,
+            prev_digest=previous.digest,
+            commit=0,
+            round=1,
+            trim=0,
+            quorum_age_ms=0,
+            entries=entries,
+        )
         verdict = accept(follower, 0, append)
         if verdict.accepted:
             break

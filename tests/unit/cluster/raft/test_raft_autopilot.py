@@ -129,10 +129,10 @@ def elect(node: SingleMachine) -> None:
     node.advance(2.0)
     asked = node.take(PreVote)[-1]
     for peer in peers:
-        node.hear(peer, PreVoteReply(node.machine.term, asked.term, granted=True))
+        node.hear(peer, PreVoteReply(term=node.machine.term, asked_term=asked.term, granted=True))
     vote = node.take(Vote)[-1]
     for peer in peers:
-        node.hear(peer, VoteReply(vote.term, granted=True))
+        node.hear(peer, VoteReply(term=vote.term, granted=True))
     live(node, 0.3)
     assert node.machine.ready
 
@@ -144,7 +144,17 @@ def live(node: SingleMachine, seconds: float) -> None:
         latest = {to: sent for to, sent in node.links.sent if isinstance(sent, Append)}
         node.links.sent.clear()
         for peer, append in latest.items():
-            node.hear(peer, AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.round, True))
+            node.hear(
+                peer,
+                AppendReply(
+                    term=node.machine.term,
+                    accepted=True,
+                    index=node.machine.log.last_index,
+                    rejected=0,
+                    round=append.round,
+                    eligible=True,
+                ),
+            )
 
 
 def configure(node: SingleMachine, config: AutopilotConfig) -> None:

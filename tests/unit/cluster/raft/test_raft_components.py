@@ -61,9 +61,20 @@ def test_term_and_cluster_time_are_monotonic() -> None:
 def test_messages_round_trip() -> None:
     made = entries_of(Position(), put(b"k", b"v"), put(b"l", b"w"), term=1)
     for message in (
-        Append(2, 0, 0, bytes(16), 1, 5, 0, 0, made, (("a", "a:1"),)),
-        Vote(2, 1, 1, transfer=True),
-        ReadIndexReply(2, 2**62, None),
+        Append(
+            term=2,
+            prev_index=0,
+            prev_term=0,
+            prev_digest=bytes(16),
+            commit=1,
+            round=5,
+            trim=0,
+            quorum_age_ms=0,
+            entries=made,
+            contacts=(("a", "a:1"),),
+        ),
+        Vote(term=2, last_index=1, last_term=1, transfer=True),
+        ReadIndexReply(term=2, question=2**62, index=None),
     ):
         assert messages.decode(messages.encode(message)) == message
 
@@ -90,7 +101,17 @@ def test_invalid_message_bytes_are_malformed(payload: bytes) -> None:
 def test_non_contiguous_entries_are_malformed() -> None:
     made = entries_of(Position(), put(b"k", b"v"), put(b"l", b"w"), term=2)
     for prev_index, term, entries in ((0, 2, made[::-1]), (1, 2, made), (0, 1, made)):
-        append = Append(term, prev_index, 0, bytes(16), 0, 0, 0, 0, entries)
+        append = Append(
+            term=term,
+            prev_index=prev_index,
+            prev_term=0,
+            prev_digest=bytes(16),
+            commit=0,
+            round=0,
+            trim=0,
+            quorum_age_ms=0,
+            entries=entries,
+        )
         with pytest.raises(MalformedMessage):
             messages.decode(messages.encode(append))
 

@@ -37,7 +37,7 @@ def test_commit_index_precedes_read_index_response() -> None:
     node.take(Commit)
     node.acknowledge("b", votes_held_ms=300)
     node.links.sent.clear()
-    node.hear("c", ReadIndex(node.machine.term, 7))
+    node.hear("c", ReadIndex(term=node.machine.term, question=7))
     told = [message for peer, message in node.links.sent if peer == "c"]
     assert [type(message) for message in told] == [Commit, ReadIndexReply]
 
@@ -51,7 +51,16 @@ def test_idle_heartbeats_need_no_tick() -> None:
     for _ in range(5):
         node.now_s += 0.04
         last = node.machine.log.last
-        heartbeat = Append(1, last.index, last.term, last.digest, commit=0, round=1, trim=0, quorum_age_ms=0)
+        heartbeat = Append(
+            term=1,
+            prev_index=last.index,
+            prev_term=last.term,
+            prev_digest=last.digest,
+            commit=0,
+            round=1,
+            trim=0,
+            quorum_age_ms=0,
+        )
         node.receive("b", heartbeat)
     assert woken == []
 
@@ -92,7 +101,15 @@ def test_idle_leader_runs_housekeeping_every_second_heartbeat(monkeypatch: pytes
             node.machine.doTick()
             for peer in "bc":
                 last, stamp = node.machine.log.last_index, node.take(Append, peer)[-1].round
-                reply = AppendReply(node.machine.term, True, last, 0, stamp, True, votes_held_ms=300)
+                reply = AppendReply(
+                    term=node.machine.term,
+                    accepted=True,
+                    index=last,
+                    rejected=0,
+                    round=stamp,
+                    eligible=True,
+                    votes_held_ms=300,
+                )
                 node.receive(peer, reply)
         return len(cared)
 

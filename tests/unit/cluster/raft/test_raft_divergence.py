@@ -165,11 +165,21 @@ def test_leader_samples_and_publishes_agreed_digest() -> None:
     sample, stamp = latest.sample, latest.round
     assert sample == mark(node.machine.applied, node.machine.machine.state_digest)
     last = node.machine.log.last_index
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, stamp, True, sample))
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term, accepted=True, index=last, rejected=0, round=stamp, eligible=True, state=sample
+        ),
+    )
     node.advance(0.05)
     assert node.take(Append, "c")[-1].agreed == sample
     contrary = mark(sample.index, WRONG)
-    node.hear("c", AppendReply(node.machine.term, True, last, 0, stamp, True, contrary))
+    node.hear(
+        "c",
+        AppendReply(
+            term=node.machine.term, accepted=True, index=last, rejected=0, round=stamp, eligible=True, state=contrary
+        ),
+    )
     go_on(node)
     assert node.machine.leadership is not None, "one follower's other state stops that follower, not the leader"
 
@@ -180,7 +190,9 @@ def test_leader_stops_when_both_followers_have_different_digest() -> None:
     latest = go_on(node)
     last = node.machine.log.last_index
     contrary = mark(latest.sample.index, WRONG)
-    reply = AppendReply(node.machine.term, True, last, 0, latest.round, True, contrary)
+    reply = AppendReply(
+        term=node.machine.term, accepted=True, index=last, rejected=0, round=latest.round, eligible=True, state=contrary
+    )
     node.hear("b", reply)
     assert isinstance(raises(lambda: node.hear("c", reply)), Diverged)
 

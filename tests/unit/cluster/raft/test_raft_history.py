@@ -19,7 +19,17 @@ ASSIGNED = History(b"a" * 16, 4, committed=True)
 
 
 def append(previous: Entry | Position, *entries: Entry, term: int = 9, commit: int = 0) -> messages.Append:
-    return messages.Append(term, previous.index, previous.term, previous.digest, commit, 1, 0, 0, entries)
+    return messages.Append(
+        term=term,
+        prev_index=previous.index,
+        prev_term=previous.term,
+        prev_digest=previous.digest,
+        commit=commit,
+        round=1,
+        trim=0,
+        quorum_age_ms=0,
+        entries=entries,
+    )
 
 
 def assignment(previous: Entry | Position, history: History) -> Entry:
@@ -50,14 +60,16 @@ def test_nothing_is_accepted_from_another_history(own: History, peer: History) -
     node = with_data(own)
     with capture_logs() as logs:
         for message in (
-            messages.PreVote(9, 99, 8),
-            messages.PreVoteReply(9, 2, granted=False),
-            messages.Vote(9, 99, 8, transfer=True),
-            messages.VoteReply(9, granted=True),
+            messages.PreVote(term=9, last_index=99, last_term=8),
+            messages.PreVoteReply(term=9, asked_term=2, granted=False),
+            messages.Vote(term=9, last_index=99, last_term=8, transfer=True),
+            messages.VoteReply(term=9, granted=True),
             append(node.machine.log.last),
-            messages.AppendReply(9, False, 0, 0, 0, True),
-            messages.ReadIndex(9, 1),
-            messages.SnapshotOffer(9, bytes(16), 1, Position(99, 8), Step(), (), bytes(16)),
+            messages.AppendReply(term=9, accepted=False, index=0, rejected=0, round=0, eligible=True),
+            messages.ReadIndex(term=9, question=1),
+            messages.SnapshotOffer(
+                term=9, id=bytes(16), attempt=1, at=Position(99, 8), members=Step(), files=(), state_digest=bytes(16)
+            ),
         ):
             node.hear("b", message, peer)
     guard = node.machine.history_guard
@@ -91,9 +103,9 @@ def test_uncommitted_id_yields_to_another_founding_in_the_same_term() -> None:
 
 def test_vote_in_an_abandoned_founding_gives_no_vote_in_an_older_cluster() -> None:
     node = SingleMachine(fresh=True)
-    node.hear("b", messages.Vote(1, 1, 0, transfer=False, founding=True))
+    node.hear("b", messages.Vote(term=1, last_index=1, last_term=0, transfer=False, founding=True))
     assert node.only(messages.VoteReply, "b").granted
-    node.hear("c", messages.Vote(9, 99, 8, transfer=False))
+    node.hear("c", messages.Vote(term=9, last_index=99, last_term=8, transfer=False))
     assert not node.only(messages.VoteReply, "c").granted
     node.hear("c", append(node.machine.log.last, commit=99))
     assert not node.machine.log.log_complete
@@ -101,7 +113,7 @@ def test_vote_in_an_abandoned_founding_gives_no_vote_in_an_older_cluster() -> No
 
 def test_replaced_disk_binds_only_to_a_leader() -> None:
     node = SingleMachine(fresh=True)
-    node.hear("c", messages.PreVote(9, 99, 8), OTHER)
+    node.hear("c", messages.PreVote(term=9, last_index=99, last_term=8), OTHER)
     node.hear("b", append(node.machine.log.last), HISTORY)
     assert node.machine.log.history == HISTORY
 
@@ -109,7 +121,11 @@ def test_replaced_disk_binds_only_to_a_leader() -> None:
 @pytest.mark.parametrize(("own", "peer"), [(HISTORY, PROPOSED), (ASSIGNED, PROPOSED), (ASSIGNED, NO_HISTORY)])
 def test_node_without_the_id_gets_no_vote_and_is_not_followed(own: History, peer: History) -> None:
     node = with_data(own)
-    for message in (messages.PreVote(9, 99, 8), messages.Vote(9, 99, 8, transfer=False), append(node.machine.log.last)):
+    for message in (
+        messages.PreVote(term=9, last_index=99, last_term=8),
+        messages.Vote(term=9, last_index=99, last_term=8, transfer=False),
+        append(node.machine.log.last),
+    ):
         node.hear("c", message, peer)
     reply = node.only(messages.PreVoteReply, "c")
     assert (reply.granted, reply.founded, node.machine.term) == (False, True, 1)

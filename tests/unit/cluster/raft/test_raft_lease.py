@@ -37,8 +37,8 @@ def leader() -> SingleMachine:
 
 def votes(node: SingleMachine) -> list[bool]:
     """Return the pre-vote and vote results for a candidate with a much later term."""
-    node.hear("c", PreVote(99, 99, 98))
-    node.hear("c", Vote(99, 99, 98, transfer=False))
+    node.hear("c", PreVote(term=99, last_index=99, last_term=98))
+    node.hear("c", Vote(term=99, last_index=99, last_term=98, transfer=False))
     return [reply.granted for reply in (*node.take(PreVoteReply), *node.take(VoteReply))]
 
 
@@ -48,7 +48,7 @@ def votes(node: SingleMachine) -> list[bool]:
 def test_voter_withholds_votes_during_leader_lease() -> None:
     node = SingleMachine()
     node.append([], previous=node.machine.log.last, term=1)
-    node.hear("c", PreVoteReply(5, 5, granted=False))  # a later term, in which no leader is known
+    node.hear("c", PreVoteReply(term=5, asked_term=5, granted=False))  # a later term, in which no leader is known
     assert (node.machine.term, node.machine.leader_id) == (5, "")
     node.now_s += HELD_S - 0.001
     assert votes(node) == [False]
@@ -125,7 +125,18 @@ def test_lease_read_waits_for_commit_index_to_be_applied() -> None:
     append = node.take(Append)[-1]
     written = node.machine.log.last_index
     for peer in "bc":
-        node.hear(peer, AppendReply(node.machine.term, True, written, 0, append.round, True, votes_held_ms=HELD_MS))
+        node.hear(
+            peer,
+            AppendReply(
+                term=node.machine.term,
+                accepted=True,
+                index=written,
+                rejected=0,
+                round=append.round,
+                eligible=True,
+                votes_held_ms=HELD_MS,
+            ),
+        )
     assert (node.machine.commit, node.machine.applied) == (written, written - 1)
     assert not node.machine.current()
     read = node.read()
@@ -143,7 +154,15 @@ def test_non_voting_leader_has_no_lease() -> None:
     node.machine.change_members(lambda configuration: configuration.without("a"), lambda _: None)
     node.advance(0.04)
     append = node.take(Append, "b")[-1]
-    held = AppendReply(node.machine.term, True, append.prev_index, 0, append.round, True, votes_held_ms=HELD_MS)
+    held = AppendReply(
+        term=node.machine.term,
+        accepted=True,
+        index=append.prev_index,
+        rejected=0,
+        round=append.round,
+        eligible=True,
+        votes_held_ms=HELD_MS,
+    )
     for peer in "bc":
         node.hear(peer, held)
     assert node.machine.leadership is not None
@@ -158,9 +177,9 @@ def test_stopping_node_has_no_lease() -> None:
 
 def test_lease_serves_follower_reads_but_not_contact_probes() -> None:
     node = leader()
-    node.hear("c", ReadIndex(node.machine.term, 7))
+    node.hear("c", ReadIndex(term=node.machine.term, question=7))
     assert node.only(ReadIndexReply, "c").index == node.machine.commit
-    node.hear("c", ReadIndex(node.machine.term, 8, round=True))
+    node.hear("c", ReadIndex(term=node.machine.term, question=8, round=True))
     assert node.take(ReadIndexReply) == []
     node.acknowledge("b")
     assert node.only(ReadIndexReply, "c").question == 8
@@ -201,9 +220,11 @@ class ReleasedQuestion(msgspec.Struct, frozen=True, array_like=True, tag=9):
 
 
 def test_lease_messages_are_compatible_with_released_version() -> None:
-    reply = AppendReply(3, True, 7, 0, 40, True, votes_held_ms=HELD_MS)
+    reply = AppendReply(term=3, accepted=True, index=7, rejected=0, round=40, eligible=True, votes_held_ms=HELD_MS)
     released = msgspec.msgpack.decode(encode(reply), type=ReleasedReply)
     assert released == ReleasedReply(3, True, 7, 0, 40, True)
-    assert decode(msgspec.msgpack.encode(released)) == AppendReply(3, True, 7, 0, 40, True, votes_held_ms=0)
-    question = msgspec.msgpack.decode(encode(ReadIndex(3, 9, round=True)), type=ReleasedQuestion)
-    assert decode(msgspec.msgpack.encode(question)) == ReadIndex(3, 9)
+    assert decode(msgspec.msgpack.encode(released)) == AppendReply(
+        term=3, accepted=True, index=7, rejected=0, round=40, eligible=True, votes_held_ms=0
+    )
+    question = msgspec.msgpack.decode(encode(ReadIndex(term=3, question=9, round=True)), type=ReleasedQuestion)
+    assert decode(msgspec.msgpack.encode(question)) == ReadIndex(term=3, question=9)

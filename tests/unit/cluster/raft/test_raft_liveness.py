@@ -64,7 +64,7 @@ def candidate() -> SingleMachine:
     node = SingleMachine()
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1]
-    node.hear("b", PreVoteReply(0, asked.term, granted=True))
+    node.hear("b", PreVoteReply(term=0, asked_term=asked.term, granted=True))
     assert node.machine.role is Role.CANDIDATE
     return node
 
@@ -82,7 +82,7 @@ def test_read_index_response_after_retry_interval_is_accepted() -> None:
     again = node.take(ReadIndex, "b")
     assert {message.question for message in again} == {first}
     assert 1 <= len(again) <= 4
-    node.hear("b", ReadIndexReply(1, first, 1))
+    node.hear("b", ReadIndexReply(term=1, question=first, index=1))
     assert results == [1]
 
 
@@ -90,10 +90,12 @@ def test_repeated_read_index_request_gets_one_response() -> None:
     node = SingleMachine()
     node.lead()
     for _ in range(20):
-        node.hear("c", ReadIndex(node.machine.term, 77))
+        node.hear("c", ReadIndex(term=node.machine.term, question=77))
     node.acknowledge("b")
-    assert node.only(ReadIndexReply, "c") == ReadIndexReply(node.machine.term, 77, node.machine.log.last_index)
-    node.hear("c", ReadIndex(node.machine.term, 77))
+    assert node.only(ReadIndexReply, "c") == ReadIndexReply(
+        term=node.machine.term, question=77, index=node.machine.log.last_index
+    )
+    node.hear("c", ReadIndex(term=node.machine.term, question=77))
     node.acknowledge("b")
     assert len(node.take(ReadIndexReply, "c")) == 1
 
@@ -106,7 +108,9 @@ def test_read_index_requests_do_not_accumulate_before_no_op_commits() -> None:
     for _ in range(30):
         node.now_s += 0.1
         stamp = node.take(Append, "b")[-1].round
-        node.hear("b", AppendReply(node.machine.term, True, 1, 0, stamp, True))
+        node.hear(
+            "b", AppendReply(term=node.machine.term, accepted=True, index=1, rejected=0, round=stamp, eligible=True)
+        )
     answers: list[int | None] = []
     node.machine.leadership.rounds.ask(("z", 1), answers.append)
     waiting = node.machine.leadership.rounds._waiting
@@ -128,7 +132,7 @@ def test_abandoned_reads_are_released_while_leaderless() -> None:
     question = node.only(ReadIndex, "b").question
     assert node.machine.barriers.held == 10
     barriers[0].resolve(Unavailable("late"))
-    node.hear("b", ReadIndexReply(1, question, 5))
+    node.hear("b", ReadIndexReply(term=1, question=question, index=5))
     for barrier in barriers[1:]:
         barrier.resolve(Unavailable("late"))
     assert node.machine.barriers.held == 0
@@ -145,10 +149,10 @@ def test_heartbeats_buffered_during_pause_do_not_count_as_contact() -> None:
         heartbeat(node)
     assert node.machine.quorum_contact_age_s() >= 60.0
     asked = node.take(ReadIndex, "b")[-1]
-    node.hear("b", ReadIndexReply(1, asked.question - 1, 1))
+    node.hear("b", ReadIndexReply(term=1, question=asked.question - 1, index=1))
     assert node.machine.quorum_contact_age_s() >= 60.0
     node.now_s += 0.1
-    node.hear("b", ReadIndexReply(1, asked.question, 1))
+    node.hear("b", ReadIndexReply(term=1, question=asked.question, index=1))
     assert 0.0 < node.machine.quorum_contact_age_s() < 0.2
     heartbeat(node)
     assert node.machine.quorum_contact_age_s() == 0.0
@@ -159,14 +163,14 @@ def test_contact_probe_repeats_until_leader_with_quorum_responds() -> None:
     node.now_s += 60.0
     heartbeat(node)
     asked = node.only(ReadIndex, "b")
-    node.hear("b", ReadIndexReply(1, asked.question, None))
+    node.hear("b", ReadIndexReply(term=1, question=asked.question, index=None))
     assert node.take(ReadIndex) == []
     for _ in range(4):
         node.now_s += 0.1
         heartbeat(node)
     assert {message.question for message in node.take(ReadIndex, "b")} == {asked.question}
     assert node.machine.quorum_contact_age_s() >= 60.0
-    node.hear("b", ReadIndexReply(1, asked.question, 1))
+    node.hear("b", ReadIndexReply(term=1, question=asked.question, index=1))
     assert node.machine.quorum_contact_age_s() < 1.0
 
 
@@ -174,7 +178,7 @@ def test_vote_buffered_during_pause_does_not_elect_candidate() -> None:
     node = candidate()
     term = node.machine.term
     node.now_s += 60.0
-    node.hear("b", VoteReply(term, granted=True))
+    node.hear("b", VoteReply(term=term, granted=True))
     assert node.machine.role is not Role.LEADER
     assert node.machine.quorum_contact_age_s() >= 60.0
 
@@ -182,7 +186,7 @@ def test_vote_buffered_during_pause_does_not_elect_candidate() -> None:
 def test_new_leader_contact_time_is_vote_request_time() -> None:
     node = candidate()
     node.now_s += 0.2
-    node.hear("b", VoteReply(node.machine.term, granted=True))
+    node.hear("b", VoteReply(term=node.machine.term, granted=True))
     assert node.machine.role is Role.LEADER
     assert node.machine.quorum_contact_age_s() == pytest.approx(0.2)
     # It still gets the usual time for its first round.
@@ -195,10 +199,10 @@ def test_new_leader_contact_time_is_vote_request_time() -> None:
 def test_paused_node_ignores_stale_leadership_transfer() -> None:
     node = follower()
     node.now_s += 1.0
-    node.hear("b", TimeoutNow(1))
+    node.hear("b", TimeoutNow(term=1))
     assert node.machine.role is Role.FOLLOWER
     node = follower()
-    node.hear("b", TimeoutNow(1))
+    node.hear("b", TimeoutNow(term=1))
     assert node.machine.role is Role.CANDIDATE
 
 
@@ -213,7 +217,7 @@ def test_node_with_hung_disk_ignores_leadership_transfer() -> None:
     for _ in range(30):
         node.now_s += 0.1
         heartbeat(node)
-    node.hear("b", TimeoutNow(1))
+    node.hear("b", TimeoutNow(term=1))
     assert node.machine.role is Role.FOLLOWER
 
 
@@ -224,7 +228,19 @@ def test_hung_disk_does_not_accumulate_responses() -> None:
     node.append([noop(first, term=1)], previous=first, term=1)
     last = node.machine.log.last
     for stamp in range(2, 1000):  # of a term that is not on the disk yet
-        node.hear("b", Append(1, last.index, 1, last.digest, 0, stamp, 0, 0))
+        node.hear(
+            "b",
+            Append(
+                term=1,
+                prev_index=last.index,
+                prev_term=1,
+                prev_digest=last.digest,
+                commit=0,
+                round=stamp,
+                trim=0,
+                quorum_age_ms=0,
+            ),
+        )
         assert len(node.machine._outbox._waiting) <= WAITING_MAX
     node.sync()
     node.sync()
@@ -237,7 +253,7 @@ def test_a_candidacy_outlives_the_sync_of_its_own_vote() -> None:
     node = SingleMachine(auto_sync=False)
     node.sync()
     node.advance(2.0)
-    node.hear("b", PreVoteReply(0, node.take(PreVote, "b")[-1].term, granted=True))
+    node.hear("b", PreVoteReply(term=0, asked_term=node.take(PreVote, "b")[-1].term, granted=True))
     term = node.machine.term
     for _ in range(15):
         node.advance(0.1)
@@ -246,14 +262,14 @@ def test_a_candidacy_outlives_the_sync_of_its_own_vote() -> None:
     assert node.only(Vote, "b").term == term
     for _ in range(15):  # b's disk is as slow
         node.advance(0.1)
-    node.hear("b", VoteReply(term, granted=True))
+    node.hear("b", VoteReply(term=term, granted=True))
     assert node.machine.role is Role.LEADER
 
 
 def test_voter_does_not_campaign_while_syncing_vote() -> None:
     node = SingleMachine(auto_sync=False)
     node.sync()
-    node.hear("b", Vote(4, 9, 0, transfer=False))
+    node.hear("b", Vote(term=4, last_index=9, last_term=0, transfer=False))
     for _ in range(15):
         node.advance(0.1)
     assert node.take(PreVote) == []
@@ -297,7 +313,10 @@ def test_learner_with_small_constant_lag_is_promoted() -> None:
         node.acknowledge("b")
         node.now_s += 0.02
         stamp = node.take(Append, "d")[-1].round
-        node.hear("d", AppendReply(node.machine.term, True, behind, 0, stamp, True))
+        node.hear(
+            "d",
+            AppendReply(term=node.machine.term, accepted=True, index=behind, rejected=0, round=stamp, eligible=True),
+        )
         assert node.machine.log.configurations.current.promoting == () or behind < node.machine.commit
         behind = node.machine.commit
     assert "d" in node.machine.log.configurations.voters
@@ -328,7 +347,10 @@ def test_leader_self_removal_is_reported_despite_slow_local_disk() -> None:
     index = node.machine.log.last_index
     for peer in "bc":
         stamp = node.take(Append, peer)[-1].round
-        node.hear(peer, AppendReply(node.machine.term, True, index, 0, stamp, True))
+        node.hear(
+            peer,
+            AppendReply(term=node.machine.term, accepted=True, index=index, rejected=0, round=stamp, eligible=True),
+        )
     assert node.machine.commit == index
     assert (results, node.machine.role) == ([], Role.LEADER)
     late = node.propose(put(b"k", b"v"))

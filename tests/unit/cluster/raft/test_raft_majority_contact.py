@@ -12,8 +12,8 @@ from holdfast.cluster.raft.messages import LogReport, ReadIndex, ReadIndexReply
 from holdfast.cluster.raft.timing import Timing
 
 SILENCE_S = 60.0
-CHALLENGE = ReadIndex(0, 7, is_challenge=True)
-REPORT = LogReport(0, 1, ("a", "b", "c"))
+CHALLENGE = ReadIndex(term=0, question=7, is_challenge=True)
+REPORT = LogReport(last_term=0, last_index=1, voters=("a", "b", "c"))
 OTHER_HISTORY = History(b"o" * 16, HISTORY.index, committed=True)
 
 create_node = partial(SingleMachine, timing=Timing(heartbeat_s=0.04, idle_heartbeat_s=0.04))
@@ -22,7 +22,7 @@ create_node = partial(SingleMachine, timing=Timing(heartbeat_s=0.04, idle_heartb
 def await_challenge(node: SingleMachine, report: LogReport | None = REPORT) -> ReadIndexReply:
     """Return the response to the challenge that the node sends after a silence."""
     node.advance(SILENCE_S)
-    return ReadIndexReply(0, node.only(ReadIndex, "b").question, None, report)
+    return ReadIndexReply(term=0, question=node.only(ReadIndex, "b").question, index=None, report=report)
 
 
 def has_contact(node: SingleMachine) -> bool:
@@ -63,7 +63,7 @@ def test_node_with_quorum_contact_sends_no_challenge() -> None:
 
 def test_response_to_unknown_challenge_is_no_contact() -> None:
     node = create_node()
-    node.hear("b", ReadIndexReply(0, await_challenge(node).question + 1, None, REPORT))
+    node.hear("b", ReadIndexReply(term=0, question=await_challenge(node).question + 1, index=None, report=REPORT))
     assert not has_contact(node)
 
 

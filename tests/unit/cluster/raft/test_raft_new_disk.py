@@ -24,10 +24,12 @@ def test_new_disk_denies_vote_to_candidate_with_commits_across_restart() -> None
     node = fresh()
     with capture_logs() as lines:
         for _ in range(2):
-            node.hear("c", PreVote(8, 9, 7, "c.test:8201", founding=False))
+            node.hear("c", PreVote(term=8, last_index=9, last_term=7, address="c.test:8201", founding=False))
             assert not node.only(PreVoteReply, "c").granted
-            node.hear("c", Vote(8, 9, 7, False, "c.test:8201", founding=False))
-            assert node.only(VoteReply, "c") == VoteReply(8, granted=False)
+            node.hear(
+                "c", Vote(term=8, last_index=9, last_term=7, transfer=False, address="c.test:8201", founding=False)
+            )
+            assert node.only(VoteReply, "c") == VoteReply(term=8, granted=False)
             node = node.restarted(fresh=True)
             node.advance(2.0)
             node.links.sent.clear()
@@ -38,18 +40,18 @@ def test_new_disk_denies_vote_to_candidate_with_commits_across_restart() -> None
 
 def test_bootstrapping_nodes_vote_for_each_other_durably() -> None:
     node = fresh()
-    node.hear("c", PreVote(8, 1, 0, "c.test:8201", founding=True))
+    node.hear("c", PreVote(term=8, last_index=1, last_term=0, address="c.test:8201", founding=True))
     reply = node.only(PreVoteReply, "c")
     assert (reply.granted, reply.founded) == (True, False)
     assert not node.machine.log.log_complete, "a pre-vote promises nothing"
-    node.hear("c", Vote(8, 1, 0, False, "c.test:8201", founding=True))
+    node.hear("c", Vote(term=8, last_index=1, last_term=0, transfer=False, address="c.test:8201", founding=True))
     assert node.only(VoteReply, "c").granted
     again = node.restarted(fresh=True)
     assert again.machine.log.log_complete
     again.advance(2.0)
     again.links.sent.clear()
     again.machine.log.bind_history(HISTORY)  # the founding has succeeded
-    again.hear("c", Vote(9, 2, 8, False, "c.test:8201", founding=False))
+    again.hear("c", Vote(term=9, last_index=2, last_term=8, transfer=False, address="c.test:8201", founding=False))
     assert again.only(VoteReply, "c").granted
 
 
@@ -59,8 +61,8 @@ def test_bootstrap_is_abandoned_when_voter_knows_of_commit() -> None:
     asked = node.take(PreVote, "b")[-1]
     assert asked.founding
     node.take(PreVote)
-    node.hear("c", PreVoteReply(0, asked.term, granted=False, founded=True))
-    node.hear("b", PreVoteReply(0, asked.term, granted=True))
+    node.hear("c", PreVoteReply(term=0, asked_term=asked.term, granted=False, founded=True))
+    node.hear("b", PreVoteReply(term=0, asked_term=asked.term, granted=True))
     assert node.machine.role is Role.FOLLOWER
     node.advance(2.0)
     assert {message.term for message in node.take(PreVote)} == {0}
@@ -82,11 +84,11 @@ def test_new_disk_learns_of_commit_before_receiving_entries() -> None:
 
 def test_candidate_stops_bootstrapping_after_pre_vote_reveals_commit() -> None:
     node = fresh()
-    node.hear("b", Vote(1, 1, 0, False, "", founding=True))
+    node.hear("b", Vote(term=1, last_index=1, last_term=0, transfer=False, address="", founding=True))
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1]
     assert asked.founding
-    node.hear("b", PreVoteReply(1, asked.term, granted=True, founded=True))
+    node.hear("b", PreVoteReply(term=1, asked_term=asked.term, granted=True, founded=True))
     assert not node.only(Vote, "c").founding
 
 
@@ -94,7 +96,7 @@ def test_leadership_transfer_does_not_bootstrap() -> None:
     node = fresh()
     first = node.machine.log.last
     node.append([noop(first, term=1)], previous=first, term=1)
-    node.hear("b", TimeoutNow(1))
+    node.hear("b", TimeoutNow(term=1))
     vote = node.only(Vote, "c")
     assert vote.transfer
     assert not vote.founding
@@ -106,7 +108,7 @@ def test_a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term() -> No
     (old,) = entries_of(first, put(b"k", b"v"), term=2)
     node.append([old], previous=first, term=3, commit=3)
     assert not node.machine.log.log_complete
-    node.hear("b", TimeoutNow(3))
+    node.hear("b", TimeoutNow(term=3))
     assert node.machine.role is Role.FOLLOWER
     assert node.only(AppendReply, "b").index == 2, "it acknowledges what it has"
     own = noop(old, term=3)
@@ -116,9 +118,9 @@ def test_a_new_disk_votes_once_it_holds_an_entry_of_its_leaders_own_term() -> No
     assert again.machine.log.log_complete
     again.advance(2.0)
     again.links.sent.clear()
-    again.hear("c", Vote(3, 9, 3, False, "", founding=False))
+    again.hear("c", Vote(term=3, last_index=9, last_term=3, transfer=False, address="", founding=False))
     assert not again.only(VoteReply, "c").granted, "the disk before may have voted in the leader's term"
-    again.hear("c", Vote(4, 9, 3, False, "", founding=False))
+    again.hear("c", Vote(term=4, last_index=9, last_term=3, transfer=False, address="", founding=False))
     assert again.only(VoteReply, "c").granted
 
 
@@ -131,7 +133,18 @@ def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> N
     node.take(AppendReply)
     last = lost[-1]
     node.hear(
-        "b", Append(3, last.index, last.term, last.digest, last.index, 2, 0, 0, acknowledged_before_loss=last.index)
+        "b",
+        Append(
+            term=3,
+            prev_index=last.index,
+            prev_term=last.term,
+            prev_digest=last.digest,
+            commit=last.index,
+            round=2,
+            trim=0,
+            quorum_age_ms=0,
+            acknowledged_before_loss=last.index,
+        ),
     )
     reply = node.only(AppendReply, "b")
     assert (reply.accepted, reply.owes) == (False, last.index)
@@ -141,7 +154,7 @@ def test_rolled_back_disk_does_not_vote_until_it_has_acknowledged_entries() -> N
         again = node.restarted(fresh=True)
         again.advance(2.0)
         again.links.sent.clear()
-        again.hear("c", PreVote(4, 9, 3, "", founding=False))
+        again.hear("c", PreVote(term=4, last_index=9, last_term=3, address="", founding=False))
         return again, again.only(PreVoteReply, "c").granted
 
     node, votes = restarted()
@@ -157,7 +170,20 @@ def test_rolled_back_disk_votes_after_entry_from_later_leader() -> None:
     """A later leader has all committed entries. Others that the disk acknowledged may be permanently lost."""
     node = SingleMachine()
     first = node.machine.log.last
-    node.hear("b", Append(3, 9, 3, first.digest, 1, 2, 0, 0, acknowledged_before_loss=9))
+    node.hear(
+        "b",
+        Append(
+            term=3,
+            prev_index=9,
+            prev_term=3,
+            prev_digest=first.digest,
+            commit=1,
+            round=2,
+            trim=0,
+            quorum_age_ms=0,
+            acknowledged_before_loss=9,
+        ),
+    )
     assert not node.machine.log.log_complete
     node.append([noop(first, term=4)], previous=first, term=4, sender="c")
     assert node.machine.log.log_complete
@@ -175,9 +201,11 @@ def test_a_new_disk_that_is_behind_does_not_campaign() -> None:
 def test_node_with_empty_log_does_not_vote() -> None:
     node = SingleMachine("bc", node_id="a", fresh=True)
     for founding in (False, True):
-        node.hear("b", PreVote(8, 1, 0, "b.test:8201", founding))
+        node.hear("b", PreVote(term=8, last_index=1, last_term=0, address="b.test:8201", founding=founding))
         assert not node.only(PreVoteReply, "b").granted
-        node.hear("b", Vote(8, 1, 0, False, "b.test:8201", founding))
+        node.hear(
+            "b", Vote(term=8, last_index=1, last_term=0, transfer=False, address="b.test:8201", founding=founding)
+        )
         assert not node.only(VoteReply, "b").granted
 
 
@@ -187,7 +215,20 @@ def test_learner_log_is_complete_before_promotion() -> None:
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     first = follow(Position(), term=0, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)
     own = noop(first, term=1)
-    node.hear("b", Append(1, 0, 0, Position().digest, 2, 1, 0, 0, (first, own)))
+    node.hear(
+        "b",
+        Append(
+            term=1,
+            prev_index=0,
+            prev_term=0,
+            prev_digest=Position().digest,
+            commit=2,
+            round=1,
+            trim=0,
+            quorum_age_ms=0,
+            entries=(first, own),
+        ),
+    )
     assert node.machine.log.log_complete
 
 

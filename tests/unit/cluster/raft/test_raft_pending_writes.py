@@ -70,7 +70,7 @@ def test_entries_of_earlier_leadership_are_pending_after_reelection() -> None:
     node.tick()
     assert node.machine.stable_position([KEY]) is None
     assert node.machine.stable_position([OTHER]) is not None
-    node.hear("b", AppendReply(node.machine.term + 1, False, 0, 0, 0, True))
+    node.hear("b", AppendReply(term=node.machine.term + 1, accepted=False, index=0, rejected=0, round=0, eligible=True))
     assert node.machine.stable_position([KEY]) is None
     node.become_leader()
     assert node.machine.stable_position([KEY]) is None

@@ -54,7 +54,9 @@ def test_term_conflict_truncates_log_suffix() -> None:
     other = noop(log.entry(4), term=2)
     node.append([other], previous=log.entry(4), term=2)
     assert (log.last_index, log.last.term) == (5, 2)
-    assert node.take(AppendReply)[-1] == AppendReply(2, True, 5, 0, 1, True, votes_held_ms=300)
+    assert node.take(AppendReply)[-1] == AppendReply(
+        term=2, accepted=True, index=5, rejected=0, round=1, eligible=True, votes_held_ms=300
+    )
 
 
 def test_a_conflict_with_a_committed_entry_stops_the_node() -> None:
@@ -116,14 +118,18 @@ def test_short_log_returns_next_index_hint() -> None:
     node = follower_with(1)
     node.take(AppendReply)
     node.append([], previous=Position(9, 1, 0, bytes(16)), term=1)
-    assert node.only(AppendReply, "b") == AppendReply(1, False, 3, 9, 1, True, votes_held_ms=300)
+    assert node.only(AppendReply, "b") == AppendReply(
+        term=1, accepted=False, index=3, rejected=9, round=1, eligible=True, votes_held_ms=300
+    )
 
 
 def test_a_conflict_skips_the_whole_term_but_nothing_committed() -> None:
     node = follower_with(5, commit=3)
     node.take(AppendReply)
     node.append([], previous=Position(6, 2, 0, bytes(16)), term=2)
-    assert node.only(AppendReply, "b") == AppendReply(2, False, 4, 6, 1, True, votes_held_ms=300)
+    assert node.only(AppendReply, "b") == AppendReply(
+        term=2, accepted=False, index=4, rejected=6, round=1, eligible=True, votes_held_ms=300
+    )
 
 
 def test_append_below_log_base_counts_as_committed() -> None:
@@ -205,17 +211,19 @@ def test_stale_term_append_is_rejected_with_current_term() -> None:
     node.take(AppendReply)
     first = node.machine.log.entry(1)
     node.append([noop(first, term=2)], previous=first, term=2, sender="c")
-    assert node.only(AppendReply, "c") == AppendReply(3, False, 0, 0, 0, True)
+    assert node.only(AppendReply, "c") == AppendReply(
+        term=3, accepted=False, index=0, rejected=0, round=0, eligible=True
+    )
     assert node.machine.log.last_index == 3
 
 
 def test_commit_message_requires_leader_and_matching_entry_term() -> None:
     node = follower_with(3)
-    node.hear("c", Commit(1, 4, 1))
-    node.hear("b", Commit(1, 4, 9))
-    node.hear("b", Commit(1, 9, 1))
+    node.hear("c", Commit(term=1, index=4, index_term=1))
+    node.hear("b", Commit(term=1, index=4, index_term=9))
+    node.hear("b", Commit(term=1, index=9, index_term=1))
     assert node.machine.commit == 0
-    node.hear("b", Commit(1, 3, 1))
+    node.hear("b", Commit(term=1, index=3, index_term=1))
     assert node.machine.commit == 3
 
 
@@ -242,7 +250,10 @@ def test_leader_counts_only_its_synced_entries_toward_commit() -> None:
     results = node.propose(BATCHES[0])
     append = node.take(Append, "b")[-1]
     index = node.machine.log.last_index
-    node.hear("b", AppendReply(node.machine.term, True, index, 0, append.round, True))
+    node.hear(
+        "b",
+        AppendReply(term=node.machine.term, accepted=True, index=index, rejected=0, round=append.round, eligible=True),
+    )
     assert node.machine.commit == index - 1
     assert results == []
     node.sync()
@@ -255,7 +266,12 @@ def test_stale_term_acknowledgement_is_ignored() -> None:
     node = follower_with(2, term=3)
     node.become_leader()
     term = node.machine.term
-    node.hear("b", AppendReply(term - 1, True, node.machine.log.last_index, 0, 0, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=term - 1, accepted=True, index=node.machine.log.last_index, rejected=0, round=0, eligible=True
+        ),
+    )
     assert node.machine.commit == 0
     assert node.machine.leadership is not None
     assert node.machine.leadership.progress["b"].match == 0
@@ -265,9 +281,11 @@ def test_acknowledgement_of_unsent_entry_is_malformed() -> None:
     node = SingleMachine()
     node.become_leader()
     with pytest.raises(MalformedMessage):
-        node.hear("b", AppendReply(node.machine.term, True, 99, 0, 0, True))
+        node.hear("b", AppendReply(term=node.machine.term, accepted=True, index=99, rejected=0, round=0, eligible=True))
     with pytest.raises(MalformedMessage):  # a future round would confirm reads without a quorum
-        node.hear("b", AppendReply(node.machine.term, True, 1, 0, 10**15, True))
+        node.hear(
+            "b", AppendReply(term=node.machine.term, accepted=True, index=1, rejected=0, round=10**15, eligible=True)
+        )
 
 
 def test_next_index_stays_above_match_index() -> None:
@@ -276,8 +294,10 @@ def test_next_index_stays_above_match_index() -> None:
     assert node.machine.leadership is not None
     progress = node.machine.leadership.progress["b"]
     match = progress.match
-    node.hear("b", AppendReply(node.machine.term, False, 1, match, 0, True))
-    node.hear("b", AppendReply(node.machine.term, False, 1, match + 1, 0, True))
+    node.hear("b", AppendReply(term=node.machine.term, accepted=False, index=1, rejected=match, round=0, eligible=True))
+    node.hear(
+        "b", AppendReply(term=node.machine.term, accepted=False, index=1, rejected=match + 1, round=0, eligible=True)
+    )
     assert progress.match == match
     assert progress.next > match
 
@@ -290,7 +310,17 @@ def test_member_that_lost_entries_causes_no_append_loop() -> None:
     node.transport.connected("b")
     node.advance(0.05)
     append = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(node.machine.term, False, 1, append.prev_index, append.round, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term,
+            accepted=False,
+            index=1,
+            rejected=append.prev_index,
+            round=append.round,
+            eligible=True,
+        ),
+    )
     assert node.machine.leadership.progress["b"].lost_entries
     assert node.take(Append, "b") == []
     assert "b" not in node.machine.leadership.successors()
@@ -306,24 +336,39 @@ def test_member_that_lost_entries_is_refilled_after_voting_is_suspended() -> Non
     before = node.take(Append, "b")[-1]
     node.advance(0.05)
     append = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(term, False, 2, append.prev_index, append.round, True))
+    node.hear(
+        "b",
+        AppendReply(term=term, accepted=False, index=2, rejected=append.prev_index, round=append.round, eligible=True),
+    )
     node.advance(0.05)
     told = node.take(Append, "b")[-1]
     assert (told.acknowledged_before_loss, told.entries) == (had, ())
-    node.hear("b", AppendReply(term, False, 2, told.prev_index, told.round, True, owes=had))
+    node.hear(
+        "b",
+        AppendReply(
+            term=term, accepted=False, index=2, rejected=told.prev_index, round=told.round, eligible=True, owes=had
+        ),
+    )
     assert (progress.match, progress.has_acknowledged_entries) == (0, False)
-    node.hear("b", AppendReply(term, True, had, 0, before.round, True))
+    node.hear("b", AppendReply(term=term, accepted=True, index=had, rejected=0, round=before.round, eligible=True))
     assert progress.match == 0, "it said so before its disk forgot"
     node.advance(0.05)
     probe = node.take(Append, "b")[-1]
     assert probe.prev_index == 1
-    node.hear("b", AppendReply(term, True, 1, 0, probe.round, True, owes=had))
+    node.hear(
+        "b", AppendReply(term=term, accepted=True, index=1, rejected=0, round=probe.round, eligible=True, owes=had)
+    )
     sent = node.take(Append, "b")[-1]
     assert [entry.index for entry in sent.entries] == list(range(2, had + 1))
     assert sent.acknowledged_before_loss == had
     assert "b" not in node.machine.leadership.successors()
     node.advance(0.05)
-    node.hear("b", AppendReply(term, True, had, 0, node.take(Append, "b")[-1].round, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=term, accepted=True, index=had, rejected=0, round=node.take(Append, "b")[-1].round, eligible=True
+        ),
+    )
     assert progress.has_acknowledged_entries
     assert "b" in node.machine.leadership.successors()
 
@@ -341,15 +386,37 @@ def test_reordered_heartbeat_is_not_treated_as_disk_loss() -> None:
     overtaking = node.take(Append, "b")[-1]
     last = overtaking.prev_index
     assert last == sent.entries[-1].index
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, sent.round, True))
-    node.hear("b", AppendReply(node.machine.term, False, last - 1, last, overtaking.round, True))
+    node.hear(
+        "b", AppendReply(term=node.machine.term, accepted=True, index=last, rejected=0, round=sent.round, eligible=True)
+    )
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term, accepted=False, index=last - 1, rejected=last, round=overtaking.round, eligible=True
+        ),
+    )
     assert (progress.match, progress.lost_entries) == (last, False)
     node.advance(0.05)
     later = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(node.machine.term, False, last - 1, last, later.round, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term, accepted=False, index=last - 1, rejected=last, round=later.round, eligible=True
+        ),
+    )
     assert progress.lost_entries
     node.advance(0.05)
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, node.take(Append, "b")[-1].round, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term,
+            accepted=True,
+            index=last,
+            rejected=0,
+            round=node.take(Append, "b")[-1].round,
+            eligible=True,
+        ),
+    )
     assert progress.has_acknowledged_entries, "it has them after all"
 
 
@@ -357,7 +424,7 @@ def test_any_reply_with_a_higher_term_ends_leadership() -> None:
     node = SingleMachine()
     node.lead()
     results = node.propose(BATCHES[0])
-    node.hear("c", AppendReply(node.machine.term + 5, False, 0, 0, 0, True))
+    node.hear("c", AppendReply(term=node.machine.term + 5, accepted=False, index=0, rejected=0, round=0, eligible=True))
     assert node.machine.role is Role.FOLLOWER
     assert isinstance(results[0], OutcomeUnknown)
 
@@ -369,35 +436,35 @@ def test_no_vote_for_less_up_to_date_log() -> None:
     node = follower_with(2, term=3)
     node.advance(5.0)
     node.links.sent.clear()
-    node.hear("c", Vote(9, 99, 2, transfer=False))
-    node.hear("c", Vote(9, 2, 3, transfer=False))
+    node.hear("c", Vote(term=9, last_index=99, last_term=2, transfer=False))
+    node.hear("c", Vote(term=9, last_index=2, last_term=3, transfer=False))
     assert [reply.granted for reply in node.take(VoteReply, "c")] == [False, False]
-    node.hear("c", Vote(9, 3, 3, transfer=False))
+    node.hear("c", Vote(term=9, last_index=3, last_term=3, transfer=False))
     assert node.only(VoteReply, "c").granted
 
 
 def test_one_vote_per_term_across_restart() -> None:
     node = SingleMachine()
-    node.hear("b", Vote(4, 9, 0, transfer=False))
+    node.hear("b", Vote(term=4, last_index=9, last_term=0, transfer=False))
     assert node.only(VoteReply, "b").granted
-    node.hear("c", Vote(4, 9, 0, transfer=False))
+    node.hear("c", Vote(term=4, last_index=9, last_term=0, transfer=False))
     assert not node.only(VoteReply, "c").granted
     again = node.restarted()
-    again.hear("c", Vote(4, 9, 0, transfer=False))
+    again.hear("c", Vote(term=4, last_index=9, last_term=0, transfer=False))
     assert not again.only(VoteReply, "c").granted
-    again.hear("b", Vote(4, 9, 0, transfer=False))
+    again.hear("b", Vote(term=4, last_index=9, last_term=0, transfer=False))
     assert again.only(VoteReply, "b").granted
 
 
 def test_a_vote_is_durable_before_it_is_sent() -> None:
     node = SingleMachine(auto_sync=False)
     node.sync()
-    node.hear("b", Vote(4, 9, 0, transfer=False))
+    node.hear("b", Vote(term=4, last_index=9, last_term=0, transfer=False))
     assert node.take(VoteReply) == []
     assert node.restarted().machine.term == 0
     node = SingleMachine(auto_sync=False)
     node.sync()
-    node.hear("b", Vote(4, 9, 0, transfer=False))
+    node.hear("b", Vote(term=4, last_index=9, last_term=0, transfer=False))
     node.sync()
     assert node.only(VoteReply, "b").granted
     assert node.restarted().machine.voted_for == "b"
@@ -416,13 +483,13 @@ def test_a_candidates_own_vote_counts_only_when_it_is_durable() -> None:
 def test_a_pre_vote_changes_nothing_and_a_rejection_carries_the_term() -> None:
     node = follower_with(2, term=3)
     node.links.sent.clear()
-    node.hear("c", PreVote(8, 99, 99))
+    node.hear("c", PreVote(term=8, last_index=99, last_term=99))
     reply = node.only(PreVoteReply, "c")
     assert (reply.term, reply.asked_term, reply.granted) == (3, 8, False)
     assert (node.machine.term, node.machine.leader_id) == (3, "b")
     node.advance(5.0)
     node.links.sent.clear()
-    node.hear("c", PreVote(8, 99, 99))
+    node.hear("c", PreVote(term=8, last_index=99, last_term=99))
     assert node.only(PreVoteReply, "c").granted
     assert node.machine.term == 3
 
@@ -433,7 +500,7 @@ def test_pre_vote_rejection_reveals_unknown_members() -> None:
     node.advance(2.0)
     asked = node.take(PreVote, "b")[-1].term
     contacts = tuple((name, f"{name}.test:8201") for name in "abde")
-    node.hear("b", PreVoteReply(3, asked, granted=False, contacts=contacts))
+    node.hear("b", PreVoteReply(term=3, asked_term=asked, granted=False, contacts=contacts))
     assert set(node.links.dialled) == {"b", "c", "d", "e"}
     assert node.machine.term == 3
 
@@ -446,9 +513,9 @@ def test_learner_requests_membership_but_never_campaigns() -> None:
         [follow(first, term=1, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)], previous=first, term=1
     )
     node.advance(5.0)
-    assert node.take(PreVote, "c")[-1] == PreVote(0, 0, 0)
+    assert node.take(PreVote, "c")[-1] == PreVote(term=0, last_index=0, last_term=0)
     for peer in "bc":
-        node.hear(peer, PreVoteReply(1, 0, granted=True))
+        node.hear(peer, PreVoteReply(term=1, asked_term=0, granted=True))
     assert node.machine.role is Role.FOLLOWER
 
 
@@ -458,7 +525,21 @@ def test_leaderless_node_follows_leader_missing_from_its_log() -> None:
     node.advance(2.0)
     contacts = tuple((name, f"{name}.test:8201") for name in "ade")
     first = node.machine.log.last
-    node.hear("d", Append(3, 1, 0, first.digest, 1, 1, 0, 0, (noop(first, term=3),), contacts))
+    node.hear(
+        "d",
+        Append(
+            term=3,
+            prev_index=1,
+            prev_term=0,
+            prev_digest=first.digest,
+            commit=1,
+            round=1,
+            trim=0,
+            quorum_age_ms=0,
+            entries=(noop(first, term=3),),
+            contacts=contacts,
+        ),
+    )
     assert (node.machine.leader_id, node.machine.log.last_index) == ("d", 2)
     assert {"d", "e"} <= set(node.links.dialled)
     assert set(node.links.guests) == {"d", "e"}
@@ -468,11 +549,11 @@ def test_unknown_candidate_gets_response_at_its_address() -> None:
     node = SingleMachine()
     node.advance(2.0)
     node.links.up.add("d")
-    node.hear("d", PreVote(7, 99, 6, "d.test:1"))
+    node.hear("d", PreVote(term=7, last_index=99, last_term=6, address="d.test:1"))
     assert (node.links.dialled["d"], set(node.links.guests)) == ("d.test:1", {"d"})
     assert node.only(PreVoteReply, "d").granted
-    node.hear("d", Vote(7, 99, 6, False, "d.test:1"))
-    assert node.only(VoteReply, "d") == VoteReply(7, granted=True)
+    node.hear("d", Vote(term=7, last_index=99, last_term=6, transfer=False, address="d.test:1"))
+    assert node.only(VoteReply, "d") == VoteReply(term=7, granted=True)
     node.append([], previous=node.machine.log.last, term=7)
     assert set(node.links.dialled) == {"b", "c"}
 
@@ -488,14 +569,23 @@ def test_non_members_are_ignored_while_leader_is_in_contact() -> None:
         node.links.sent.clear()
         last = node.machine.log.last
         for message in (
-            Append(9, last.index, last.term, last.digest, 0, 1, 0, 0),
-            Vote(9, 99, 8, True, "d.test:1"),
-            PreVote(9, 99, 8, "d.test:1"),
-            PreVoteReply(9, 9, False),
-            VoteReply(9, granted=False),
-            AppendReply(9, False, 0, 0, 0, False),
-            TimeoutNow(9),
-            ReadIndex(9, 1),
+            Append(
+                term=9,
+                prev_index=last.index,
+                prev_term=last.term,
+                prev_digest=last.digest,
+                commit=0,
+                round=1,
+                trim=0,
+                quorum_age_ms=0,
+            ),
+            Vote(term=9, last_index=99, last_term=8, transfer=True, address="d.test:1"),
+            PreVote(term=9, last_index=99, last_term=8, address="d.test:1"),
+            PreVoteReply(term=9, asked_term=9, granted=False),
+            VoteReply(term=9, granted=False),
+            AppendReply(term=9, accepted=False, index=0, rejected=0, round=0, eligible=False),
+            TimeoutNow(term=9),
+            ReadIndex(term=9, question=1),
         ):
             node.receive("d", message)
         assert (node.machine.term, node.machine.role, node.machine.leader_id) == before
@@ -507,7 +597,11 @@ def test_leaderless_node_ignores_replies_from_unknown_nodes() -> None:
     node = SingleMachine()
     node.advance(2.0)
     term = node.machine.term
-    for message in (PreVoteReply(9, 9, False), VoteReply(9, granted=False), AppendReply(9, False, 0, 0, 0, False)):
+    for message in (
+        PreVoteReply(term=9, asked_term=9, granted=False),
+        VoteReply(term=9, granted=False),
+        AppendReply(term=9, accepted=False, index=0, rejected=0, round=0, eligible=False),
+    ):
         node.hear("d", message)
     assert node.machine.term == term
 
@@ -517,11 +611,41 @@ def test_leader_addresses_override_stale_log_until_caught_up() -> None:
     first = node.machine.log.last
     moved = (("a", "a.test:8201"), ("b", "b.moved:1"), ("c", "c.test:8201"))
     new = noop(first, term=3)
-    node.hear("b", Append(3, 1, 0, first.digest, 2, 1, 0, 0, (), moved))
+    node.hear(
+        "b",
+        Append(
+            term=3,
+            prev_index=1,
+            prev_term=0,
+            prev_digest=first.digest,
+            commit=2,
+            round=1,
+            trim=0,
+            quorum_age_ms=0,
+            entries=(),
+            contacts=moved,
+        ),
+    )
     assert node.links.dialled == {"b": "b.moved:1", "c": "c.test:8201"}
-    node.hear("b", Append(3, 1, 0, first.digest, 2, 2, 0, 0))
+    node.hear(
+        "b",
+        Append(term=3, prev_index=1, prev_term=0, prev_digest=first.digest, commit=2, round=2, trim=0, quorum_age_ms=0),
+    )
     assert node.links.dialled["b"] == "b.moved:1"
-    node.hear("b", Append(3, 1, 0, first.digest, 2, 3, 0, 0, (new,)))
+    node.hear(
+        "b",
+        Append(
+            term=3,
+            prev_index=1,
+            prev_term=0,
+            prev_digest=first.digest,
+            commit=2,
+            round=3,
+            trim=0,
+            quorum_age_ms=0,
+            entries=(new,),
+        ),
+    )
     assert node.links.dialled == {"b": "b.test:8201", "c": "c.test:8201"}
 
 
@@ -548,18 +672,18 @@ def test_node_with_hung_disk_clears_leader_after_losing_contact() -> None:
 
 def test_votes_are_ignored_under_live_leader_except_for_transfer() -> None:
     node = follower_with(2, term=3)
-    node.hear("c", Vote(9, 99, 9, transfer=False))
+    node.hear("c", Vote(term=9, last_index=99, last_term=9, transfer=False))
     assert (node.machine.term, node.take(VoteReply)) == (3, [])
-    node.hear("c", Vote(9, 99, 9, transfer=True))
+    node.hear("c", Vote(term=9, last_index=99, last_term=9, transfer=True))
     assert node.only(VoteReply, "c").granted
 
 
 def test_only_current_leader_can_trigger_immediate_election() -> None:
     node = follower_with(2, term=3)
-    node.hear("c", TimeoutNow(3))
-    node.hear("b", TimeoutNow(2))
+    node.hear("c", TimeoutNow(term=3))
+    node.hear("b", TimeoutNow(term=2))
     assert node.machine.role is Role.FOLLOWER
-    node.hear("b", TimeoutNow(3))
+    node.hear("b", TimeoutNow(term=3))
     assert node.machine.role is Role.CANDIDATE
     assert node.only(Vote, "c").transfer
 
@@ -570,7 +694,7 @@ def test_learner_ignores_leadership_transfer() -> None:
     payload = membership.encode(membership.initial([*members("bc"), member("a", voter=False)]))
     learner = follow(first, term=1, cluster_time_ms=0, kind=Kind.MEMBERSHIP, payload=payload)
     node.append([learner], previous=first, term=1)
-    node.hear("b", TimeoutNow(1))
+    node.hear("b", TimeoutNow(term=1))
     assert (node.machine.role, node.machine.term) == (Role.FOLLOWER, 1)
 
 
@@ -579,7 +703,7 @@ def test_late_pre_vote_does_not_depose_leader() -> None:
     node.advance(2.0)
     asked = node.take(PreVote, "c")[-1]
     node.append([], previous=node.machine.log.last, term=1)
-    node.hear("c", PreVoteReply(1, asked.term, granted=True))
+    node.hear("c", PreVoteReply(term=1, asked_term=asked.term, granted=True))
     assert (node.machine.role, node.machine.term, node.machine.leader_id) == (Role.FOLLOWER, 1, "b")
 
 
@@ -588,29 +712,29 @@ def test_late_foreign_and_repeated_votes_do_not_count() -> None:
     node.advance(2.0)
     term = node.take(PreVote, "b")[-1].term
     for peer in "bc":
-        node.hear(peer, PreVoteReply(0, term, granted=True))
+        node.hear(peer, PreVoteReply(term=0, asked_term=term, granted=True))
     assert node.machine.role is Role.CANDIDATE
-    node.hear("b", VoteReply(term, granted=True))
-    node.hear("b", VoteReply(term, granted=True))
-    node.hear("x", VoteReply(term, granted=True))
-    node.hear("c", VoteReply(term - 1, granted=True))
+    node.hear("b", VoteReply(term=term, granted=True))
+    node.hear("b", VoteReply(term=term, granted=True))
+    node.hear("x", VoteReply(term=term, granted=True))
+    node.hear("c", VoteReply(term=term - 1, granted=True))
     assert node.machine.role is Role.CANDIDATE
-    node.hear("c", VoteReply(term, granted=True))
+    node.hear("c", VoteReply(term=term, granted=True))
     assert node.machine.role is Role.LEADER
 
 
 def test_votes_are_ignored_after_candidate_steps_down() -> None:
-    for gives_way_to in (VoteReply(3, granted=False), None):
+    for gives_way_to in (VoteReply(term=3, granted=False), None):
         node = SingleMachine()
         node.advance(2.0)
-        node.hear("b", PreVoteReply(0, 1, granted=True))
+        node.hear("b", PreVoteReply(term=0, asked_term=1, granted=True))
         assert node.machine.role is Role.CANDIDATE
         if gives_way_to is None:
             node.append([], previous=node.machine.log.last, term=1, sender="c")
         else:
             node.hear("c", gives_way_to)
         assert node.machine.role is Role.FOLLOWER
-        node.hear("b", VoteReply(1, granted=True))
+        node.hear("b", VoteReply(term=1, granted=True))
         assert node.machine.role is Role.FOLLOWER
 
 
@@ -643,7 +767,17 @@ def test_resumed_leader_checks_quorum_before_serving() -> None:
     stamp = node.take(Append, "b")[-1].round
     node.now_s += 30.0
     # The acknowledgement had waited in the socket while the process was stopped.
-    node.hear("b", AppendReply(node.machine.term, True, node.machine.log.last_index, 0, stamp, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term,
+            accepted=True,
+            index=node.machine.log.last_index,
+            rejected=0,
+            round=stamp,
+            eligible=True,
+        ),
+    )
     assert node.machine.role is Role.FOLLOWER
     assert results == []
     node = SingleMachine()
@@ -670,7 +804,12 @@ def test_a_leader_whose_disk_hangs_steps_down_and_does_not_campaign() -> None:
     for _ in range(60):
         node.now_s += 0.05
         for append in node.take(Append, "b")[-1:]:
-            node.hear("b", AppendReply(node.machine.term, True, 2, 0, append.round, True))
+            node.hear(
+                "b",
+                AppendReply(
+                    term=node.machine.term, accepted=True, index=2, rejected=0, round=append.round, eligible=True
+                ),
+            )
         node.tick()
     assert node.machine.role is Role.FOLLOWER
     assert isinstance(results[0], OutcomeUnknown)
@@ -688,7 +827,7 @@ def test_deposed_leader_retains_last_contact_time() -> None:
     for _ in range(100):
         node.now_s += 0.1
         node.acknowledge("b")
-    node.hear("b", AppendReply(node.machine.term + 1, False, 0, 0, 0, True))
+    node.hear("b", AppendReply(term=node.machine.term + 1, accepted=False, index=0, rejected=0, round=0, eligible=True))
     assert node.machine.role is Role.FOLLOWER
     assert node.machine.quorum_contact_age_s() < 0.5
 
@@ -701,7 +840,9 @@ def test_no_read_before_the_terms_no_op_is_committed() -> None:
     node.become_leader()
     results = node.read()
     append = node.take(Append, "b")[-1]
-    node.hear("b", AppendReply(node.machine.term, True, 3, 0, append.round, True))
+    node.hear(
+        "b", AppendReply(term=node.machine.term, accepted=True, index=3, rejected=0, round=append.round, eligible=True)
+    )
     assert results == []
     node.acknowledge("b")
     node.acknowledge("b")
@@ -716,9 +857,15 @@ def test_read_requires_later_heartbeat_round() -> None:
     results = node.read()
     during = node.take(Append, "b")[-1]
     last = node.machine.log.last_index
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, before.round, True))
+    node.hear(
+        "b",
+        AppendReply(term=node.machine.term, accepted=True, index=last, rejected=0, round=before.round, eligible=True),
+    )
     assert results == []
-    node.hear("b", AppendReply(node.machine.term, True, last, 0, during.round, True))
+    node.hear(
+        "b",
+        AppendReply(term=node.machine.term, accepted=True, index=last, rejected=0, round=during.round, eligible=True),
+    )
     assert results == [last]
 
 
@@ -731,7 +878,17 @@ def test_many_reads_share_one_round() -> None:
         node.machine.read(results.append)
     node.tick()
     append = node.only(Append, "b")
-    node.hear("b", AppendReply(node.machine.term, True, node.machine.log.last_index, 0, append.round, True))
+    node.hear(
+        "b",
+        AppendReply(
+            term=node.machine.term,
+            accepted=True,
+            index=node.machine.log.last_index,
+            rejected=0,
+            round=append.round,
+            eligible=True,
+        ),
+    )
     assert len(results) == 50
 
 
@@ -739,9 +896,9 @@ def test_follower_read_waits_for_read_index() -> None:
     node = follower_with(2, commit=1)
     results = node.read()
     question = node.only(ReadIndex, "b").question
-    node.hear("b", ReadIndexReply(1, question, 3))
+    node.hear("b", ReadIndexReply(term=1, question=question, index=3))
     assert results == []
-    node.hear("b", Commit(1, 3, 1))
+    node.hear("b", Commit(term=1, index=3, index_term=1))
     assert results == [3]
 
 
@@ -749,7 +906,7 @@ def test_response_from_before_restart_is_ignored() -> None:
     node = follower_with(2, commit=1)
     results = node.read()
     question = node.only(ReadIndex, "b").question
-    node.hear("b", ReadIndexReply(1, question - 1, 1))
+    node.hear("b", ReadIndexReply(term=1, question=question - 1, index=1))
     assert results == []
     assert question > 2**40
 
@@ -761,22 +918,22 @@ def test_reads_are_retried_at_new_leader() -> None:
     node.append([], previous=node.machine.log.entry(3), term=2, commit=3, sender="c")
     node.advance(0.05)
     new = node.only(ReadIndex, "c").question
-    node.hear("b", ReadIndexReply(1, old, 1))
+    node.hear("b", ReadIndexReply(term=1, question=old, index=1))
     assert results == []
-    node.hear("c", ReadIndexReply(2, new, 3))
+    node.hear("c", ReadIndexReply(term=2, question=new, index=3))
     assert results == [3]
 
 
 def test_non_leader_rejects_read_index_request() -> None:
     node = follower_with(2, commit=1)
-    node.hear("c", ReadIndex(1, 7))
+    node.hear("c", ReadIndex(term=1, question=7))
     assert node.only(ReadIndexReply, "c").index is None
 
 
 def test_read_index_request_to_non_leader_does_not_loop() -> None:
     node = follower_with(2, commit=1)
     node.read()
-    node.hear("b", ReadIndexReply(1, node.only(ReadIndex, "b").question, None))
+    node.hear("b", ReadIndexReply(term=1, question=node.only(ReadIndex, "b").question, index=None))
     assert node.take(ReadIndex) == []
     node.advance(0.05)
     assert len(node.take(ReadIndex)) == 1
@@ -860,7 +1017,12 @@ def test_voter_removal_is_rejected_if_quorum_needs_unreached_voter() -> None:
     node.acknowledge("b")  # not c, whose disk may be new: it reports an empty log
     node.advance(0.05)
     asked = node.take(Append, "c")[-1]
-    node.hear("c", AppendReply(node.machine.term, False, 1, asked.prev_index, asked.round, True))
+    node.hear(
+        "c",
+        AppendReply(
+            term=node.machine.term, accepted=False, index=1, rejected=asked.prev_index, round=asked.round, eligible=True
+        ),
+    )
     for gone in ("a", "b"):
         remove = lambda c, gone=gone: c.without(gone)  # noqa: E731
         error = raises(lambda remove=remove: node.machine.change_members(remove, lambda _: None, force=True))

@@ -48,7 +48,15 @@ class Leader:
 
     def offer(self, *, attempt: int = 1, at: Position | None = None, identity: bytes = ID) -> None:
         members = self.node.machine.log.configurations.at(1)
-        offer = SnapshotOffer(self.term, identity, attempt, at or self.at, members, self.copy.files, self.state_digest)
+        offer = SnapshotOffer(
+            term=self.term,
+            id=identity,
+            attempt=attempt,
+            at=at or self.at,
+            members=members,
+            files=self.copy.files,
+            state_digest=self.state_digest,
+        )
         self.node.hear("b", offer)
 
     def digest(self) -> bytes:
@@ -60,7 +68,9 @@ class Leader:
         data = self.copy.read(offset, size)
         last = offset + len(data) == self.size
         end = (self.digest() if digest is None else digest) if last else b""
-        return SnapshotChunk(self.term, ID, offset, data, chunk_checksum(offset, data), end)
+        return SnapshotChunk(
+            term=self.term, id=ID, offset=offset, data=data, check=chunk_checksum(offset, data), digest=end
+        )
 
     def send(self, offset: int = 0, until: int | None = None, *, digest: bytes | None = None) -> None:
         for at in range(offset, self.size if until is None else until, 100):
@@ -136,7 +146,16 @@ def test_a_snapshot_that_is_dropped_while_it_is_verified_is_closed_first(monkeyp
 def test_snapshot_of_an_earlier_term_is_rejected_with_the_term() -> None:
     node = SingleMachine()
     node.hear(
-        "c", SnapshotOffer(9, ID, 1, Position(5, 4, 0, bytes(16)), node.machine.log.configurations.at(1), (), bytes(16))
+        "c",
+        SnapshotOffer(
+            term=9,
+            id=ID,
+            attempt=1,
+            at=Position(5, 4, 0, bytes(16)),
+            members=node.machine.log.configurations.at(1),
+            files=(),
+            state_digest=bytes(16),
+        ),
     )
     node.take(SnapshotProgress)
     leader = Leader(node)
@@ -222,10 +241,12 @@ def test_corrupt_chunk_only_closes_session() -> None:
     leader.offer()
     good = leader.chunk(0, 100)
     for damaged in (
-        SnapshotChunk(3, ID, 0, b"x" + good.data[1:], good.check),
-        SnapshotChunk(3, ID, 0, good.data, good.check, bytes(32)),
-        SnapshotChunk(3, ID, 0, b"", chunk_checksum(0, b"")),
-        SnapshotChunk(3, ID, 0, bytes(leader.size + 1), chunk_checksum(0, bytes(leader.size + 1))),
+        SnapshotChunk(term=3, id=ID, offset=0, data=b"x" + good.data[1:], check=good.check),
+        SnapshotChunk(term=3, id=ID, offset=0, data=good.data, check=good.check, digest=bytes(32)),
+        SnapshotChunk(term=3, id=ID, offset=0, data=b"", check=chunk_checksum(0, b"")),
+        SnapshotChunk(
+            term=3, id=ID, offset=0, data=bytes(leader.size + 1), check=chunk_checksum(0, bytes(leader.size + 1))
+        ),
     ):
         with pytest.raises(MalformedMessage):
             node.hear("b", damaged)
@@ -241,7 +262,7 @@ def test_digest_mismatch_aborts_install_and_next_offer_restarts() -> None:
     assert node.home.installs == 0
     node.take(SnapshotProgress)
     leader.offer(attempt=2)
-    assert node.only(SnapshotProgress, "b") == SnapshotProgress(3, ID, 2, 0)
+    assert node.only(SnapshotProgress, "b") == SnapshotProgress(term=3, id=ID, attempt=2, have=0)
     leader.send()
     assert node.home.installs == 1
 
@@ -296,7 +317,7 @@ def test_repeated_offer_returns_received_offset() -> None:
     node.transport.connected("b")
     node.take(SnapshotProgress)
     leader.offer(attempt=2)
-    assert node.only(SnapshotProgress, "b") == SnapshotProgress(3, ID, 2, 200)
+    assert node.only(SnapshotProgress, "b") == SnapshotProgress(term=3, id=ID, attempt=2, have=200)
     leader.send(offset=200)
     assert node.home.installs == 1
 
@@ -415,7 +436,17 @@ def need(node: SingleMachine) -> None:
     """Have c report that its log has only the first entry."""
     leadership = node.machine.leadership
     assert leadership is not None
-    node.hear("c", AppendReply(node.machine.term, False, 2, node.machine.log.last_index, leadership._round, True))
+    node.hear(
+        "c",
+        AppendReply(
+            term=node.machine.term,
+            accepted=False,
+            index=2,
+            rejected=node.machine.log.last_index,
+            round=leadership._round,
+            eligible=True,
+        ),
+    )
     node.tick()
 
 
@@ -431,12 +462,12 @@ def test_lagging_member_is_offered_snapshot_and_sent_a_window() -> None:
     offer = node.take(SnapshotOffer, "c")[-1]
     assert offer.at == node.machine.machine.applied
     assert not node.take(SnapshotChunk), "nothing is sent before the member has said what it has"
-    node.hear("c", SnapshotProgress(offer.term, offer.id, offer.attempt, 0))
+    node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=0))
     for _ in range(5):
         keep_contact(node, 0.05)
     chunks = node.take(SnapshotChunk, "c")
     assert [chunk.offset for chunk in chunks] == [0, 200], "the window is full"
-    node.hear("c", SnapshotProgress(offer.term, offer.id, offer.attempt, 200))
+    node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=200))
     keep_contact(node, 0.05)
     assert [chunk.offset for chunk in node.take(SnapshotChunk, "c")] == [400]
 
@@ -447,12 +478,12 @@ def test_received_chunks_are_not_resent() -> None:
     offer = node.take(SnapshotOffer, "c")[-1]
     size = sum(length for _, length in offer.files)
     have = 0
-    node.hear("c", SnapshotProgress(offer.term, offer.id, offer.attempt, 0))
+    node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=0))
     while have < 600:
         keep_contact(node, 0.05)
         for chunk in node.take(SnapshotChunk, "c"):
             have = chunk.offset + len(chunk.data)
-            node.hear("c", SnapshotProgress(offer.term, offer.id, offer.attempt, have))
+            node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=have))
     node.transport.disconnected("c")
     node.tick()
     node.transport.connected("c")
@@ -462,7 +493,7 @@ def test_received_chunks_are_not_resent() -> None:
     assert again.id == offer.id
     assert again.attempt > offer.attempt
     node.take(SnapshotChunk)
-    node.hear("c", SnapshotProgress(offer.term, offer.id, again.attempt, 600))
+    node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=again.attempt, have=600))
     keep_contact(node, 0.05)
     assert min(chunk.offset for chunk in node.take(SnapshotChunk, "c")) == 600
     assert size > 600
@@ -487,7 +518,7 @@ def test_transfer_respects_rate_limit() -> None:
     sender._limits = replace(sender._limits, snapshot_window_bytes=10**6)
     need(node)
     offer = node.take(SnapshotOffer, "c")[-1]
-    node.hear("c", SnapshotProgress(offer.term, offer.id, offer.attempt, 0))
+    node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=0))
     began_s = node.now_s
     for _ in range(20):
         keep_contact(node, 0.04)
@@ -553,7 +584,17 @@ class FakeReceiver:
         """Request a snapshot, respond to offers, and receive the given number of chunks."""
         node = self.node
         for message in node.take(Append, self.name)[-1:]:
-            node.hear(self.name, AppendReply(message.term, False, 2, message.prev_index, message.round, True))
+            node.hear(
+                self.name,
+                AppendReply(
+                    term=message.term,
+                    accepted=False,
+                    index=2,
+                    rejected=message.prev_index,
+                    round=message.round,
+                    eligible=True,
+                ),
+            )
         for offer in node.take(SnapshotOffer, self.name):
             if not self.offers or self.offers[-1].id != offer.id:
                 self.have = 0
@@ -566,7 +607,7 @@ class FakeReceiver:
 
     def _tell(self) -> None:
         offer = self.offers[-1]
-        self.node.hear(self.name, SnapshotProgress(offer.term, offer.id, offer.attempt, self.have))
+        self.node.hear(self.name, SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=self.have))
 
     @property
     def whole(self) -> bool:
@@ -657,8 +698,8 @@ def test_deposed_leader_stops_snapshot_transfer() -> None:
     node = sending()
     need(node)
     offer = node.take(SnapshotOffer, "c")[-1]
-    node.hear("c", SnapshotProgress(offer.term + 1, offer.id, offer.attempt, 0))
+    node.hear("c", SnapshotProgress(term=offer.term + 1, id=offer.id, attempt=offer.attempt, have=0))
     assert node.machine.leadership is None
     assert node.machine._sender is None
-    node.hear("c", SnapshotProgress(offer.term, offer.id, offer.attempt, 0))
+    node.hear("c", SnapshotProgress(term=offer.term, id=offer.id, attempt=offer.attempt, have=0))
     assert not node.take(SnapshotChunk)
