@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 from holdfast.client.local_errors import LocalError
-from holdfast.client.system.files import create_private, sync_directory
+from holdfast.client.system.files import create_private
+from holdfast.common.files import sync_directory
 from holdfast.proto import unseal_keys
 from holdfast.proto.snapshot_archive import extract
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotMetadata, SnapshotReader

@@ -18,10 +18,11 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from holdfast.common.files import save_file
 from holdfast.core.request import Operation, Request
 from holdfast.gateways.grpc.operator_calls import Handle
 from holdfast.proto.errors import HoldfastError, InvalidArgument
-from holdfast.server.certificates.pki import create_ca, issue_node, replace_file
+from holdfast.server.certificates.pki import create_ca, issue_node
 from holdfast.server.config import (
     Address,
     ApiConfig,
@@ -206,7 +207,7 @@ def _copy_tls(tls: TlsFiles, folder: Path) -> str:
         (tls.cert_file, "vault-cert.pem", 0o644),
         (tls.key_file, "vault-key.pem", 0o600),
     ):
-        replace_file(folder / name, Path(source).read_bytes(), mode=mode)
+        save_file(folder / name, Path(source).read_bytes(), mode=mode)
     return str(folder.absolute() / "vault-ca.pem")
 
 
@@ -214,7 +215,7 @@ def _store_token(token: str, echo: Callable[[str], None]) -> None:
     """Write the token files. A container may have no writable home folder, so a failure is only reported."""
     try:
         for name in TOKEN_FILES:
-            replace_file(Path.home() / name, token.encode(), mode=0o600)
+            save_file(Path.home() / name, token.encode(), mode=0o600)
     except (HoldfastError, RuntimeError) as error:  # RuntimeError: the user has no home folder
         echo(f"  The root token was not stored: {error}")
 

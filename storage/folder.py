@@ -16,6 +16,7 @@ import os
 from pathlib import Path
 from typing import BinaryIO
 
+from holdfast.common.files import replace_file, sync_directory
 from holdfast.proto.errors import Corruption, FailedPrecondition, StorageFailed
 
 MARK = "holdfast-store"
@@ -76,7 +77,7 @@ def _make(path: Path) -> None:
     missing = [folder for folder in (path, *path.parents) if not folder.exists()]
     for folder in reversed(missing):
         folder.mkdir(mode=0o700)
-        sync_folder(folder.parent)
+        sync_directory(folder.parent)
     if not (path / MARK).exists():
         if _holds_database(path):
             raise FailedPrecondition(
@@ -134,19 +135,4 @@ def _check_encoding(path: Path) -> None:
 
 def write_mark(path: Path) -> None:
     """Write the marker file durably."""
-    temporary = path / f"{MARK}.{os.getpid()}"
-    with temporary.open("wb") as file:
-        file.write(FORMAT)
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path / MARK)
-    sync_folder(path)
-
-
-def sync_folder(path: Path) -> None:
-    """Make a directory's entries durable."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    replace_file(path / MARK, FORMAT)

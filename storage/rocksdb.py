@@ -43,6 +43,7 @@ from rocksdict import (
     WriteBatch,
 )
 
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import Corruption, FailedPrecondition, HoldfastError, StorageFailed
 from holdfast.storage import folder, wal
 from holdfast.storage.store import check_key, check_write
@@ -208,7 +209,7 @@ class RocksStore:
             Checkpoint(self._database).create_checkpoint(str(building))
             folder.write_mark(building)
             building.rename(target)
-            folder.sync_folder(target.parent)
+            sync_directory(target.parent)
         except Exception as error:
             raise _error(self._path, error) from error
 

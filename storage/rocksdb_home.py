@@ -19,8 +19,8 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import NoSpace, StorageFailed
-from holdfast.storage import folder
 from holdfast.storage.home import Files, Reception, digest_of_names
 from holdfast.storage.rocksdb import RocksStore
 
@@ -50,7 +50,7 @@ class RocksHome:
             replaced = _beside(path, _REPLACED)
             if not path.exists() and replaced.exists():
                 replaced.rename(path)
-                folder.sync_folder(path.parent)
+                sync_directory(path.parent)
             for suffix in _ORPHANS:
                 _remove(_beside(path, suffix))
         except OSError as error:
@@ -91,7 +91,7 @@ class RocksHome:
             self._on_step("set aside")
             reception.path.rename(self._path)
             self._on_step("renamed")
-            folder.sync_folder(self._path.parent)
+            sync_directory(self._path.parent)
         except OSError as error:
             raise _failed(self._path, error) from error
         self._on_step("durable")
@@ -196,8 +196,8 @@ class RocksReception:
         try:
             self._make()
             assert self._file == len(self._files), "everything was written"
-            folder.sync_folder(self.path)
-            folder.sync_folder(self.path.parent)
+            sync_directory(self.path)
+            sync_directory(self.path.parent)
         except OSError as error:
             raise _failed(self.path, error) from error
         return self._digest.digest()

@@ -25,6 +25,7 @@ from holdfast.client import Client, ClientConfig, errors
 from holdfast.client.local.node import LocalClusterError, LocalNode, PortTaken, _run_daemon, free_ports
 from holdfast.client.operator_results import InitResult
 from holdfast.client.system import signals
+from holdfast.common.files import replace_file
 from holdfast.common.tls import client_context
 
 MANIFEST = "cluster.json"
@@ -269,9 +270,7 @@ class LocalCluster:
             }
             for n in self.nodes
         ]
-        partial = self.directory / f"{MANIFEST}.partial"
-        partial.write_text(json.dumps({"nodes": nodes}, indent=2))
-        partial.replace(self.directory / MANIFEST)
+        replace_file(self.directory / MANIFEST, json.dumps({"nodes": nodes}, indent=2).encode())
 
 
 def _timeout_error(node: LocalNode, problem: str, timeout_s: float) -> LocalClusterError:

@@ -1,4 +1,4 @@
-"""Private files, ownership and durability. Functions raise OSError."""
+"""Private files and ownership. Functions raise OSError."""
 
 from __future__ import annotations
 
@@ -44,17 +44,6 @@ def find_exposure(descriptor: int, path: Path) -> Exposure | None:
         return Exposure(f"access for {', '.join(others)}", "Delete it, log in again") if others else None
     mode = stat.S_IMODE(os.fstat(descriptor).st_mode)
     return Exposure(f"mode {mode:04o}", f"Run `chmod 600 {path}`") if mode & 0o077 else None
-
-
-def sync_directory(path: Path) -> None:
-    """Make the names in a directory durable. Windows has no such call."""
-    if sys.platform == "win32":
-        return
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def read_at(descriptor: int, size: int, offset: int) -> bytes:

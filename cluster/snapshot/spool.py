@@ -11,9 +11,9 @@ import shutil
 from pathlib import Path
 from typing import BinaryIO
 
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import Overloaded, Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotDamaged, SnapshotReader
-from holdfast.storage.folder import sync_folder
 
 ROOM_BYTES_MIN = 64 * 1024 * 1024
 """The disk space that must remain free after a snapshot file is stored and unpacked, in bytes."""
@@ -130,7 +130,7 @@ class Incoming:
             if expected not in (None, reader.digest):
                 raise SnapshotDamaged("the received snapshot has a different SHA-256 than expected: try again")
             self._path.replace(self._spool.path(reader.digest))
-            sync_folder(self._path.parent)
+            sync_directory(self._path.parent)
         except OSError as error:
             raise _failed(self._path, error) from error
         return reader.digest

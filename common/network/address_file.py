@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import json
-import os
-import tempfile
 import threading
 from pathlib import Path
+
+from holdfast.common.files import replace_file
 
 _NAMES_MAX = 256
 
@@ -39,12 +39,5 @@ def store(file: Path, host: str, addresses: list[str]) -> None:
         names = load(file)
         if set(names.pop(host, ())) == set(addresses):
             return
-        descriptor, temporary = tempfile.mkstemp(prefix=f".{file.name}.", dir=file.parent)
-        try:
-            with os.fdopen(descriptor, "w") as output:
-                json.dump(dict([*names.items(), (host, addresses)][-_NAMES_MAX:]), output)
-                output.flush()
-                os.fsync(descriptor)
-            Path(temporary).replace(file)
-        finally:
-            Path(temporary).unlink(missing_ok=True)
+        recent = dict([*names.items(), (host, addresses)][-_NAMES_MAX:])
+        replace_file(file, json.dumps(recent).encode(), mode=0o600)

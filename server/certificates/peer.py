@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from holdfast.common.clock import is_ahead
+from holdfast.common.files import save_file
 from holdfast.proto.errors import FailedPrecondition
 from holdfast.server.certificates import pki
 from holdfast.server.config import GENERATED_SECRET, ConfigError, NodeConfig
@@ -96,7 +97,7 @@ class PeerCertificate:
             authorities = [derive_authority(secret) for secret in read_secrets(secret_file)]
             self._authority = authorities[0]
             bundle = b"".join(authority.certificate.public_bytes(Encoding.PEM) for authority in authorities)
-            pki.replace_file(Path(config.cluster.tls.ca_file), bundle, mode=0o600)
+            save_file(Path(config.cluster.tls.ca_file), bundle, mode=0o600)
             self._issued = self._issue()
         except FailedPrecondition as error:
             raise ConfigError(f"data_dir: {error.message}") from error
@@ -109,7 +110,7 @@ class PeerCertificate:
         )
         key_pem = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
         content = certificate.public_bytes(Encoding.PEM) + key_pem
-        pki.replace_file(Path(self._config.cluster.tls.cert_file), content, mode=0o600)
+        save_file(Path(self._config.cluster.tls.cert_file), content, mode=0o600)
         return now
 
     async def step(self, on_renewed: Callable[[], None]) -> float:

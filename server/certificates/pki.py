@@ -6,11 +6,8 @@ subject alternative names. Certificates follow RFC 5280 as enforced by OpenSSL's
 
 from __future__ import annotations
 
-import contextlib
 import ipaddress
-import os
 import re
-import secrets
 import stat
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -23,8 +20,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from holdfast.common.files import create_file, save_file
 from holdfast.proto.errors import AlreadyExists, FailedPrecondition, InvalidArgument
-from holdfast.storage.folder import sync_folder
 
 CA_DAYS = 3650
 """Validity of the cluster CA."""
@@ -144,7 +141,7 @@ def renew_node(directory: Path, node_id: str, days: int = NODE_DAYS, *, now: dat
         days=days,
         now=_now(now),
     )
-    replace_file(cert_file, renewed.public_bytes(serialization.Encoding.PEM), mode=0o644)
+    save_file(cert_file, renewed.public_bytes(serialization.Encoding.PEM), mode=0o644)
     return IssuedFiles(cert_file, directory / f"{node_id}.key")
 
 
@@ -316,38 +313,10 @@ def _write(files: IssuedFiles, certificate: x509.Certificate, key: ec.EllipticCu
     return files
 
 
-def replace_file(path: Path, content: bytes, *, mode: int) -> None:
-    """Create or replace a file atomically and durably. Raises FailedPrecondition."""
-    fresh = path.with_name(f".{path.name}.renewed")
-    try:
-        fresh.unlink(missing_ok=True)
-        write_new(fresh, content, mode=mode)
-        fresh.replace(path)
-        sync_folder(path.parent)
-    except OSError as error:
-        raise FailedPrecondition(f"{path} cannot be written: {error.strerror}.") from None
-
-
 def write_new(path: Path, content: bytes, *, mode: int) -> None:
     """Create a file atomically and durably, with its final mode. Never overwrites an existing file."""
-    temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     try:
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)
-        try:
-            with open(descriptor, "wb") as file:
-                os.fchmod(file.fileno(), mode)  # regardless of the umask
-                file.write(content)
-                file.flush()
-                os.fsync(file.fileno())
-            os.link(temporary, path)  # unlike rename, fails if the path exists
-        finally:
-            with contextlib.suppress(FileNotFoundError):
-                temporary.unlink()
-        folder = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(folder)
-        finally:
-            os.close(folder)
+        create_file(path, content, mode=mode)
     except FileExistsError:
         raise AlreadyExists(
             f"{path} exists and is not overwritten. Move the certificate and its key away first."

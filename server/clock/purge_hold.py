@@ -14,9 +14,9 @@ import msgspec
 import structlog
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.files import save_file
 from holdfast.core.plugin.helpers.times import go_duration
 from holdfast.proto.errors import FailedPrecondition, StorageFailed
-from holdfast.server.certificates.pki import replace_file
 from holdfast.storage.decoding import MALFORMED
 
 FILE = "clock.json"
@@ -153,7 +153,7 @@ class PurgeHold:
 
     def _write(self, state: _Saved) -> None:
         self._check_folder()
-        replace_file(self._file, msgspec.json.encode(state), mode=0o600)
+        save_file(self._file, msgspec.json.encode(state), mode=0o600)
 
     def _is_outdated(self, state: _Saved) -> bool:
         if self._saved is None or (self._saved.hold is None) != (state.hold is None):

@@ -14,6 +14,7 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.raft.consensus import Consensus
+from holdfast.common.files import replace_file
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.process import Settings
@@ -114,10 +115,7 @@ class Manifest:
         if not entries:
             self._file.unlink(missing_ok=True)
             return
-        partial = self._file.with_suffix(".partial")
-        partial.touch(0o600)
-        partial.write_bytes(msgspec.json.encode(entries))
-        partial.replace(self._file)
+        replace_file(self._file, msgspec.json.encode(entries), mode=0o600)
 
 
 def read_manifest(data_dir: Path) -> list[Entry]:

@@ -10,7 +10,7 @@ import asyncio
 from contextlib import suppress
 from pathlib import Path
 
-from holdfast.server.certificates.pki import replace_file
+from holdfast.common.files import save_file
 
 FILE = "contacted-by"
 """In the data directory, with a node ID on each line. The members may be down when this node starts again."""
@@ -49,5 +49,5 @@ class MemberContacts:
     async def _save(self) -> None:
         node_ids = self.node_ids
         if node_ids != self._saved:
-            await asyncio.to_thread(replace_file, self._file, "\n".join(sorted(node_ids)).encode(), mode=0o600)
+            await asyncio.to_thread(save_file, self._file, "\n".join(sorted(node_ids)).encode(), mode=0o600)
             self._saved = node_ids

@@ -6,16 +6,15 @@ Starting a folder under another node id would let it vote twice. A node that was
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 
 import msgspec
 
 from holdfast.cluster.raft.divergence import REBUILD_ADVICE
+from holdfast.common.files import replace_file
 from holdfast.proto.errors import Corruption, FailedPrecondition, StorageFailed
 from holdfast.server.config import ConfigError
 from holdfast.storage.decoding import MALFORMED
-from holdfast.storage.folder import sync_folder
 
 FILE = "identity.json"
 FORMAT = 1
@@ -55,14 +54,8 @@ def read(data_dir: Path) -> Identity | None:
 
 def write(data_dir: Path, identity: Identity) -> None:
     """Write the identity file atomically and durably. Raises StorageFailed."""
-    temporary = data_dir / f"{FILE}.partial"
     try:
-        with temporary.open("wb") as file:
-            file.write(msgspec.json.encode(identity) + b"\n")
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(data_dir / FILE)
-        sync_folder(data_dir)
+        replace_file(data_dir / FILE, msgspec.json.encode(identity) + b"\n")
     except OSError as error:
         raise _failed(data_dir, error) from error
 

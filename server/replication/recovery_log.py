@@ -9,9 +9,9 @@ from pathlib import Path
 import msgspec
 
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.files import sync_directory
 from holdfast.core.plugin.helpers.times import rfc3339
 from holdfast.proto.errors import AuditFailed
-from holdfast.storage.folder import sync_folder
 
 FILE = "recovery.log"
 
@@ -37,7 +37,7 @@ class RecoveryLog:
                 file.write(line)
                 file.flush()
                 os.fsync(file.fileno())
-            sync_folder(self._path.parent)
+            sync_directory(self._path.parent)
         except OSError as error:
             raise AuditFailed(
                 f"the leader cannot write to {FILE} in its data folder ({error.strerror}), so it did not accept the"

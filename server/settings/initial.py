@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from holdfast.common.files import replace_file
 from holdfast.server.config import NodeConfig
 from holdfast.server.initialization.settings import DeclaredRequest
 from holdfast.storage.decoding import MALFORMED
@@ -40,12 +41,12 @@ def find_ignored(config: NodeConfig, *, initialized: bool) -> list[str]:
     file = Path(config.data_dir) / FILE
     try:
         before = msgspec.json.decode(file.read_bytes(), type=dict[str, str])
-    except (OSError, *MALFORMED):  # the first start, or a crash during the write
+    except (OSError, *MALFORMED):  # the first start, or a damaged file
         before = {}
     now = {key: _digest(value) for key, value in _read_values(config).items()}
     if now != before:
         try:
-            file.write_bytes(msgspec.json.encode(now))
+            replace_file(file, msgspec.json.encode(now))
         except OSError as error:
             _log.warning("initial_settings_not_saved", problem=error.strerror)
     ignored = [key for key in now if now[key] != before.get(key)] if initialized and before else []

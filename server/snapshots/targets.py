@@ -19,9 +19,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO, Protocol
 
+from holdfast.common.files import sync_directory
 from holdfast.proto.errors import Unavailable
 from holdfast.proto.snapshot_file import SUFFIX, SnapshotMetadata
-from holdfast.storage.folder import sync_folder
 
 _NAME = re.compile(r"holdfast-([0-9a-f]{8})-([0-9]{8}T[0-9]{6}Z)-([0-9]{1,20})(?:-([0-9a-f]{8}))?" + re.escape(SUFFIX))
 _TIME = "%Y%m%dT%H%M%SZ"
@@ -181,7 +181,7 @@ class FolderTarget:
                 temporary.replace(self._folder / name)
             finally:
                 temporary.unlink(missing_ok=True)
-            sync_folder(self._folder)
+            sync_directory(self._folder)
         except OSError as error:
             raise self._failed(error) from error
 

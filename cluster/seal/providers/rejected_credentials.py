@@ -8,6 +8,7 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from holdfast.common.files import replace_file
 from holdfast.storage.decoding import MALFORMED
 
 _log = structlog.stdlib.get_logger(__name__)
@@ -41,10 +42,8 @@ class RejectedCredentials:
             return
         self._spent = spent
         if self._memory is not None:
-            partial = self._memory.with_name(f"{self._memory.name}.partial")
             try:
-                partial.write_bytes(msgspec.json.encode(spent))
-                partial.replace(self._memory)
+                replace_file(self._memory, msgspec.json.encode(spent))
             except OSError as error:  # the digest stays in memory until the node stops
                 _log.warning("refused_credentials_not_kept", problem=error.strerror)
 
@@ -56,5 +55,5 @@ def _entry_name(name: str, token_label: str) -> str:
 def _remembered(memory: Path) -> dict[str, str]:
     try:
         return msgspec.json.decode(memory.read_bytes(), type=dict[str, str])
-    except (OSError, *MALFORMED):  # first start, or a crash during the write: the credential is tried once more
+    except (OSError, *MALFORMED):  # first start, or a damaged file: the credential is tried once more
         return {}

@@ -19,7 +19,7 @@ from holdfast.client.local import LocalCluster
 from holdfast.client.local.node import LocalNode
 from holdfast.client.replication import operation_token
 from holdfast.cluster.peer.tls import Kind
-from holdfast.server.certificates import pki
+from holdfast.common.files import replace_file
 from holdfast.server.replication import secondary_token
 
 PAGE = (ROOT / "docs/operations/replace-ca.md").read_text()
@@ -178,7 +178,7 @@ def test_both_clusters_replace_their_ca_without_a_restart_or_a_failed_write(tmp_
 def write_secrets(cluster: LocalCluster, letters: str) -> None:
     """Make a cluster of one node use a cluster secret file with one line for each letter."""
     (node,) = cluster.nodes
-    pki.replace_file(node.directory / "secret", "".join(f"{one * 32}\n" for one in letters).encode(), mode=0o600)
+    replace_file(node.directory / "secret", "".join(f"{one * 32}\n" for one in letters).encode(), mode=0o600)
     section = yaml.safe_load(node.config_file.read_text())["cluster"] | {"secret_file": "secret"}
     section.pop("tls", None)
     configure(node, cluster=section)

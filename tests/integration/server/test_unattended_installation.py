@@ -14,8 +14,8 @@ from support.processes.running import configure, configured, eventually, read_fi
 
 from holdfast.client import errors
 from holdfast.client.local import LocalCluster
+from holdfast.common.files import replace_file
 from holdfast.core.tokens import TOKEN_PREFIX
-from holdfast.server.certificates import pki
 from holdfast.server.diagnose.report import diagnose
 
 HOLDERS = [pysequoia.Tsk.generate(user_id=f"holder {number}") for number in range(3)]
@@ -28,7 +28,7 @@ REQUESTS = [
 
 
 def sections(folder: Path, *more_requests: dict) -> dict:
-    pki.replace_file(folder / "age", str(pyrage.x25519.Identity.generate()).encode(), mode=0o600)
+    replace_file(folder / "age", str(pyrage.x25519.Identity.generate()).encode(), mode=0o600)
     return {
         "seal": {
             "quorum_loss_grace": "5m",
@@ -146,5 +146,5 @@ def test_workers_serve_no_client_until_initialization_has_finished(tmp_path: Pat
             for request in (read, partial(read, stale=True), partial(client.kv.put, "a", {"a": "2"})):
                 with pytest.raises(errors.Unavailable, match="not finished initializing"):
                     request()
-            pki.replace_file(tmp_path / "value", b"1", mode=0o600)
+            replace_file(tmp_path / "value", b"1", mode=0o600)
             assert eventually(lambda: client.kv.get("a"), "it serves").data == {"a": "1"}

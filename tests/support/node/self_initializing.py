@@ -15,8 +15,8 @@ from holdfast.client.local.node import free_ports
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.processes import ProviderProcesses
 from holdfast.cluster.seal.providers.worker import call_provider
+from holdfast.common.files import replace_file
 from holdfast.core.request import Operation, Request
-from holdfast.server.certificates import pki
 from holdfast.server.config_file import parse
 from holdfast.server.node import Node
 from holdfast.storage.transaction import Transaction
@@ -51,8 +51,8 @@ class Nodes:
         ]
         peers = [member["cluster_address"] for member in self.members]
         self.discovery = {discovery: peers if discovery == "retry_join" else self.members}
-        pki.replace_file(folder / "secret", b"a" * 32, mode=0o600)
-        pki.replace_file(folder / "age", str(pyrage.x25519.Identity.generate()).encode(), mode=0o600)
+        replace_file(folder / "secret", b"a" * 32, mode=0o600)
+        replace_file(folder / "age", str(pyrage.x25519.Identity.generate()).encode(), mode=0o600)
 
     def build(self, number: int, **settings: Any) -> Node:
         member = self.members[number]

@@ -15,9 +15,9 @@ from support.node.self_initializing import HOLDER, PUBLIC_KEY, REQUESTS, avoid_s
 
 from holdfast.client.snapshot_files import read_unseal_keys
 from holdfast.cluster.raft.autopilot import Autopilot
+from holdfast.common.files import replace_file
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import NotFound, Unavailable
-from holdfast.server.certificates import pki
 from holdfast.server.initialization import contacts, service
 from holdfast.server.join import automatic
 from holdfast.server.node import Node
@@ -152,7 +152,7 @@ async def test_initialization_continues_as_each_cause_is_fixed(tmp_path: Path) -
         await nodes.wait_advice(0, "the request user failed")
         await nodes.running[0]._snapshots.schedule.step()
         assert not (tmp_path / "backups").exists()
-        pki.replace_file(password_file, b"correct horse", mode=0o600)
+        replace_file(password_file, b"correct horse", mode=0o600)
         await nodes.check_finished()
         await nodes.call("auth/userpass/login/ann", "update", password="correct horse")
     entries = map(json.loads, (tmp_path / "audit.log").read_text().splitlines())

@@ -17,6 +17,7 @@ from support.network.peers import PATIENCE_S, patient
 from holdfast.client.local.node import free_ports
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.files import replace_file
 from holdfast.core.request import Operation, Request
 from holdfast.proto.errors import FailedPrecondition, HoldfastError, Unavailable
 from holdfast.server.certificates import pki
@@ -51,7 +52,7 @@ class Nodes:
 
     def config(self, number: int, secret: str = SECRET, top: dict | None = None, **cluster: Any) -> NodeConfig:
         if secret:
-            pki.replace_file(self.folder / f"secret-{number}", secret.encode(), mode=0o600)
+            replace_file(self.folder / f"secret-{number}", secret.encode(), mode=0o600)
             cluster["secret_file"] = f"secret-{number}"
         document = {
             "node_id": f"vault-{number}",
