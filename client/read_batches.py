@@ -12,6 +12,7 @@ from typing import Any
 from holdfast.client.calls import kv
 from holdfast.client.calls.call import Call
 from holdfast.client.results import KvSecret
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.proto import errors
 
 _FINAL_ERRORS = (errors.NotFound, errors.PermissionDenied, errors.Unauthenticated)
@@ -26,7 +27,7 @@ class Batcher:
     def __init__(self, run: Callable[[Call[Any]], Awaitable[Any]]) -> None:
         self._run = run
         self._joining: dict[bool, list[_Waiting]] = {}
-        self._sending: set[asyncio.Task[None]] = set()
+        self._sending = BackgroundTasks()
 
     async def get(self, call: Call[KvSecret]) -> KvSecret:
         """Return the result of a `Get`, batched with concurrent ones if there are any."""
@@ -53,9 +54,7 @@ class Batcher:
 
     def _send(self, batch: Sequence[_Waiting]) -> None:
         """Send the batch in its own task, so that cancelling one caller does not affect the others."""
-        task = asyncio.get_running_loop().create_task(self._run_batch(batch))
-        self._sending.add(task)
-        task.add_done_callback(self._sending.discard)
+        self._sending.spawn(self._run_batch(batch))
 
     async def _run_batch(self, batch: Sequence[_Waiting]) -> None:
         pending = [(call, future) for call, future in batch if not future.done()]

@@ -9,6 +9,7 @@ from typing import Any
 
 from holdfast.client.cache.entries import Entries, Key
 from holdfast.client.cache.watch_plan import GATHER_S, Coverage, Lane
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.proto.errors import HoldfastError
 
 
@@ -91,7 +92,7 @@ class TaskWatcher(_Watcher):
 
     def __init__(self, kv: Any, entries: Entries, clock: Callable[[], float]) -> None:
         super().__init__(kv, entries, clock)
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._closed = False
 
     def on_cached(self, key: Key) -> None:
@@ -108,9 +109,7 @@ class TaskWatcher(_Watcher):
                 task.cancel()
 
     def _start(self, work: Any) -> None:
-        task = asyncio.get_running_loop().create_task(work, name="holdfast watch")
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(work, name="holdfast watch")
 
     async def _gather(self) -> None:
         await asyncio.sleep(GATHER_S)

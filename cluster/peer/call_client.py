@@ -16,10 +16,10 @@ from holdfast.cluster.peer.history_check import ANY_HISTORY, HistoryCheck
 from holdfast.cluster.peer.session import ANY_NODE, Session
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Kind
 from holdfast.cluster.peer.wire import Call, Cancel, Reply, decode_reply, encode_message
 from holdfast.common.clock import elapsed_s
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import InvalidArgument, OutcomeUnknown, Overloaded, Unavailable
 
 
@@ -160,7 +160,7 @@ class CallLink:
         self._limits = limits
         self._counters = counters
         self._log = log
-        self._tasks = Tasks()
+        self._tasks = SupervisedTasks()
         self._channel: _Channel | None = None
         self._dialing: asyncio.Task[DialFailed | None] | None = None
         self._not_before = 0.0

@@ -14,8 +14,8 @@ from holdfast.cluster.peer.history_check import ANY_HISTORY, HistoryCheck
 from holdfast.cluster.peer.session import Session
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.wire import Call, Failure, Reply, decode_request, encode_message
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.proto.errors import HoldfastError, OutcomeUnknown, Overloaded, Unavailable, Unimplemented
 
@@ -47,7 +47,7 @@ class CallServer:
         self._log = log
         self._handlers: dict[str, Handler] = {}
         self._sessions: dict[Session, _Serving] = {}
-        self._tasks = Tasks()
+        self._tasks = SupervisedTasks()
         self._draining = False
 
     @property

@@ -16,10 +16,10 @@ from holdfast.cluster.peer.dialer import split_address
 from holdfast.cluster.peer.session import Session
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, RateLimitedLog
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, describe
 from holdfast.common.network.race import socket_address
 from holdfast.common.network.resolver import resolve_listener
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import FailedPrecondition
 
 _BACKLOG = 512
@@ -47,7 +47,7 @@ class Listener:
         self._counters = counters
         self._log = log
         self._sockets: list[socket.socket] = []
-        self._handshakes = Tasks()
+        self._handshakes = SupervisedTasks()
         self._waiting: dict[asyncio.Task[None], None] = {}  # oldest first
         self._stopped = False
         self._sequence = itertools.count(1)

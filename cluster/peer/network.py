@@ -28,8 +28,8 @@ from holdfast.cluster.peer.remote import RemoteCluster
 from holdfast.cluster.peer.session import Judge, Session, SessionOwner, accept_any_lineage
 from holdfast.cluster.peer.settings import PeerLimits
 from holdfast.cluster.peer.stats import Counters, PeerStats, RateLimitedLog
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.peer.tls import Contexts, Kind, PeerTls, load_contexts, remote_contexts
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import InvalidArgument, Unavailable
 
 REMOTE_CONNECT_S = 5.0
@@ -95,7 +95,7 @@ class PeerNetwork:
         self._peers: dict[str, str] = {}
         self._guests: frozenset[str] = frozenset()
         self._sessions: set[Session] = set()
-        self._tasks = Tasks()
+        self._tasks = SupervisedTasks()
         self._raft_links: dict[str, tuple[RaftLink, asyncio.Task[None]]] = {}
         self._call_links: dict[str, CallLink] = {}
         self._on_connected: OnSession | None = None

@@ -19,7 +19,6 @@ import msgspec
 import structlog
 
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_sender import (
@@ -33,6 +32,7 @@ from holdfast.cluster.seal.key_sender import (
 )
 from holdfast.cluster.seal.key_transfer import PendingKey
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import (
     FailedPrecondition,
     Fatal,
@@ -94,7 +94,7 @@ class KeyReceiver:
         self._lost_quorum = lost_quorum
         self._runtime = runtime
         self._pending: dict[str, tuple[float, PendingKey]] = {}
-        self._tasks = Tasks()
+        self._tasks = SupervisedTasks()
         serve_member(calls, OFFER_CALL, self._offered, runtime.on_fatal)
         serve_member(calls, DELIVER_CALL, self._delivered, runtime.on_fatal)
 

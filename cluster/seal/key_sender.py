@@ -19,11 +19,11 @@ import msgspec
 import structlog
 
 from holdfast.cluster.peer.calls import PeerCalls
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.key_transfer import KeyRequest, wrap
 from holdfast.cluster.seal.seal import SealManager
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import HoldfastError, Overloaded, PermissionDenied
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.redacted import Redacted
@@ -117,7 +117,7 @@ class KeySender:
         self._trusts = trusts
         self._on_handover = on_handover
         self._requests: deque[tuple[float, str]] = deque()
-        self._tasks = Tasks()
+        self._tasks = SupervisedTasks()
         calls.serve(ASK_CALL, self._on_request)
 
     async def stop(self) -> None:

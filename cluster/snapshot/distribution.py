@@ -23,6 +23,7 @@ from holdfast.cluster.raft.restore import fill
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.snapshot.save import Pacer
 from holdfast.cluster.snapshot.spool import Spool
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.proto.errors import Fatal, HoldfastError, NotFound, OutcomeUnknown, StorageFailed, Unavailable
 from holdfast.proto.snapshot_file import SnapshotDamaged, SnapshotReader
 from holdfast.storage.decoding import decode_message
@@ -102,7 +103,7 @@ class Distribution:
         self._node_id = node_id
         self._runtime = runtime
         self._preparing = asyncio.Lock()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._worker = ThreadPoolExecutor(1, thread_name_prefix="restore")
         serve_member(calls, FETCH_CALL, self._fetched, runtime.on_fatal)
         serve_member(calls, PREPARE_CALL, self._serve_prepare, runtime.on_fatal)
@@ -115,10 +116,7 @@ class Distribution:
 
     async def stop(self) -> None:
         """Cancel all work in progress. Idempotent, and safe without `start`."""
-        for task in self._tasks:
-            task.cancel()
-        if self._tasks:
-            await asyncio.wait(set(self._tasks))
+        await self._tasks.cancel_all()
         self._worker.shutdown(wait=False)
 
     async def work(self, job: Callable[[], T]) -> T:
@@ -334,6 +332,4 @@ class Distribution:
             except Unavailable as error:
                 _log.info("snapshot_distribution_ended", message=error.message)  # the node is stopping
 
-        task = asyncio.get_running_loop().create_task(run(), name="snapshot distribution")
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(run(), name="snapshot distribution")

@@ -13,6 +13,7 @@ from typing import Protocol
 
 import structlog
 
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.device_options import LineOptions
 from holdfast.proto.errors import AuditFailed, HoldfastError
 from holdfast.storage.transaction import Transaction
@@ -85,7 +86,7 @@ class _Lane:
         self.is_failing = False
         self._pending: list[_Waiting] = []
         self._in_flight = 0
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
 
     def add(self, waiting: _Waiting) -> None:
         if self._in_flight >= PENDING_PER_DEVICE_MAX:
@@ -100,8 +101,7 @@ class _Lane:
     async def drained(self) -> None:
         """Wait for the deliveries in flight."""
         self._flush()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await self._tasks.wait()
 
     def _flush(self) -> None:
         pending, self._pending = self._pending, []
@@ -109,9 +109,7 @@ class _Lane:
             return
         record_all = getattr(self.device, "record_all", None)
         for batch in [pending] if record_all is not None else [[waiting] for waiting in pending]:
-            task = asyncio.create_task(self._deliver(batch, record_all or self._one_by_one))
-            self._tasks.add(task)
-            task.add_done_callback(self._tasks.discard)
+            self._tasks.spawn(self._deliver(batch, record_all or self._one_by_one))
 
     async def _deliver(
         self, batch: Sequence[_Waiting], record_all: Callable[[Sequence[bytes]], Awaitable[None]]

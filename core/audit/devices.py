@@ -29,6 +29,7 @@ import structlog
 
 from holdfast.cluster.drill import rejected_in_drill
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.broker import DEVICE_DEADLINE_S, AuditBroker, FailureListener, describe_error
 from holdfast.core.audit.entries import AuditEntry
 from holdfast.core.audit.hashing import AUDIT_PREFIX, KEY_PATH, split_key
@@ -86,7 +87,7 @@ class _Enabled:
     ) -> None:
         self._main = main
         self._worker_chain: Chain | None = None
-        self._pending_ends: set[asyncio.Task[None]] = set()
+        self._pending_ends = BackgroundTasks()
         self._path = path
         self.device = device
         self.line_options = device.line_options
@@ -176,9 +177,7 @@ class _Enabled:
     async def record_worker_chain(self, chain: str, lines: asyncio.Future[int | None]) -> None:
         """Record the start of a worker's chain now, and its end once `lines` is known."""
         await self.record(self._event(STARTED, {"chain": chain}))
-        task = asyncio.create_task(self._record_end(chain, lines))
-        self._pending_ends.add(task)
-        task.add_done_callback(self._pending_ends.discard)
+        self._pending_ends.spawn(self._record_end(chain, lines))
 
     async def _record_end(self, chain: str, lines: asyncio.Future[int | None]) -> None:
         entry = self._event(ENDED, {"chain": chain, "lines": await asyncio.shield(lines)})

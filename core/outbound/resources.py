@@ -8,6 +8,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.outbound.destinations import Destinations
 from holdfast.core.outbound.fallback_log import FallbackLog
 from holdfast.core.outbound.lanes import Lanes
@@ -35,8 +36,8 @@ class Resources:
         self.lanes = Lanes("destination_calls", CALLS_PER_DESTINATION_MAX)
         self.destinations = Destinations(time.monotonic)
         self.fallbacks = FallbackLog(time.monotonic)
-        self.fetches: set[asyncio.Task[object]] = set()
-        """The shared fetches in progress. The event loop has only weak references to its tasks."""
+        self.fetches = BackgroundTasks()
+        """The shared fetches in progress."""
         self.slow_steps = SlowSteps()
         pools = self.pools = Pools()
         self.limits = (self.threads, self.lanes, Limit("outbound_idle_connections", IDLE_MAX, lambda: pools.idle))

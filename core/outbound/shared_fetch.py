@@ -60,9 +60,7 @@ class SharedFetch(Generic[T]):
         return task.result()
 
     def _start(self, function: Callable[..., T], args: tuple[Any, ...]) -> asyncio.Task[T]:
-        task = asyncio.create_task(self._fetch(function, args), name="shared-fetch")
-        resources().fetches.add(task)
-        task.add_done_callback(resources().fetches.discard)
+        task = resources().fetches.spawn(self._fetch(function, args), name="shared-fetch")
         task.add_done_callback(_error_of)  # asyncio logs an error that nobody has retrieved
         return task
 

@@ -14,6 +14,7 @@ from typing import TypeVar
 
 import structlog
 
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.common.tracebacks import drop_traceback
 from holdfast.core.pipeline.call import HandOver
 from holdfast.proto.errors import Fatal, HoldfastError
@@ -28,7 +29,7 @@ class Shield:
 
     def __init__(self, on_fatal: Callable[[Fatal], None]) -> None:
         self._on_fatal = on_fatal
-        self._detached: set[asyncio.Task[None]] = set()
+        self._detached = BackgroundTasks()
 
     async def run(self, work: Callable[[], Awaitable[T]], may_take_effect: Callable[[], bool]) -> T:
         """Return the result of `work`. Cancelling the caller cancels it only while it cannot have taken effect."""
@@ -40,8 +41,7 @@ class Shield:
         except asyncio.CancelledError:
             if not may_take_effect():
                 task.cancel()
-            self._detached.add(task)
-            task.add_done_callback(self._detached.discard)
+            self._detached.keep(task)
             raise
         finally:
             del result  # an error's traceback refers to this frame, and a cycle would keep its secrets in memory

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextvars
 from collections.abc import Awaitable, Callable
 from typing import Generic, TypeVar
+
+from holdfast.common.tasks import BackgroundTasks
 
 T = TypeVar("T")
 
@@ -19,23 +20,18 @@ class BatchQueue(Generic[T]):
     def __init__(self, serve: Callable[[list[T]], Awaitable[None]]) -> None:
         self._serve = serve
         self._waiting: list[T] = []
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._context = contextvars.copy_context()
 
     def put(self, item: T) -> None:
         """Add an item to the next batch that has room."""
         if not self._waiting:
-            self._schedule()
+            self._tasks.spawn(self._serve_next(), context=self._context.copy())
         self._waiting.append(item)
-
-    def _schedule(self) -> None:
-        task = asyncio.get_running_loop().create_task(self._serve_next(), context=self._context.copy())
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
 
     async def _serve_next(self) -> None:
         batch = self._waiting[:READS_MAX]
         del self._waiting[:READS_MAX]
         if self._waiting:
-            self._schedule()
+            self._tasks.spawn(self._serve_next(), context=self._context.copy())
         await self._serve(batch)

@@ -42,6 +42,7 @@ from holdfast.cluster import beat
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.plugin import HandlerContext
 from holdfast.core.request import Consistency, Request
 from holdfast.core.shares.limit import Limit
@@ -157,7 +158,7 @@ class Watches:
         self._to_review = asyncio.Event()
         self._reviewed: dict[Watch, set[int] | None] = {}
         """The watches under review, each with its next entry in `_to_reauthorize` if it was paused again meanwhile."""
-        self._reauthorizations: set[asyncio.Task[None]] = set()
+        self._reauthorizations = BackgroundTasks()
         self._turn = asyncio.Lock()
         self._position_at = position_at
         self._state_changes = 0
@@ -367,9 +368,7 @@ class Watches:
                 del self._reviewed[watch]
                 raise
             if outdated and not watch.ended:
-                task = asyncio.create_task(self._reauthorize(watch, outdated), name="watches reauthorize")
-                self._reauthorizations.add(task)
-                task.add_done_callback(self._reauthorizations.discard)
+                self._reauthorizations.spawn(self._reauthorize(watch, outdated), name="watches reauthorize")
             else:
                 self._finish_review(watch)
             count += 1

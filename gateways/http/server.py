@@ -13,6 +13,7 @@ from typing import Any
 
 import structlog
 
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.gateways.asgi import App
 from holdfast.gateways.http import tls
 from holdfast.gateways.http.addresses import Client, is_within, normalize_host
@@ -75,7 +76,7 @@ class Server:
         self.limit = limit
         self._connections: set[Connection] = set()
         self._unflushed: list[Connection] = []
-        self._attaching: set[asyncio.Task[None]] = set()
+        self._attaching = BackgroundTasks()
         self._no_connections = asyncio.Event()
         self._accept_failed = self._paused = False
         self._date_s = 0
@@ -143,8 +144,7 @@ class Server:
     async def stop(self, timeout_s: float) -> None:
         """Close the server, wait for the connections to finish, and abort those that remain."""
         self.close()
-        if self._attaching:
-            await asyncio.wait(self._attaching)
+        await self._attaching.wait()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 if self._connections:
@@ -207,9 +207,7 @@ class Server:
             self.limit.note_reached()
             replaced.close_idle()
         self.limit.acquire()
-        attaching = self.loop.create_task(self._attach(accepted, Connection(self, client)))
-        self._attaching.add(attaching)
-        attaching.add_done_callback(self._attaching.discard)
+        self._attaching.spawn(self._attach(accepted, Connection(self, client)))
 
     async def _attach(self, accepted: socket.socket, connection: Connection) -> None:
         try:

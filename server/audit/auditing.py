@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import compress
-from typing import Any
 
 import msgspec
 import structlog
@@ -15,6 +14,7 @@ from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.audit.devices import TEST_S, AuditDevices, enabled_devices
 from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
@@ -87,11 +87,11 @@ class Auditing:
         self._runtime = runtime
         self._step_down_due_s = float("-inf")
         self._first_entry: asyncio.Task[None] | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
 
     def event(self, name: str, **data: str) -> None:
         """Record a node-initiated event in the background."""
-        self._spawn(self._event(name, data))
+        self._tasks.spawn(self._event(name, data))
 
     async def can_audit(self) -> bool:
         """Return whether an audit device accepts a test entry on this node, or none is enabled. Raises Sealed."""
@@ -109,7 +109,7 @@ class Auditing:
 
     def unsealed(self) -> None:
         """Record in the background that the node was unsealed. This is also the first test of its devices."""
-        self._first_entry = self._spawn(self._event("unsealed", {}))
+        self._first_entry = self._tasks.spawn(self._event("unsealed", {}))
 
     async def confirm_outage(self) -> bool:
         """Return whether no audit device accepts entries on this node."""
@@ -124,7 +124,7 @@ class Auditing:
     async def stop(self) -> None:
         """Wait for pending audit events, then close the audit devices."""
         while self._tasks:
-            await asyncio.wait(set(self._tasks))
+            await self._tasks.wait()
         await self.devices.close()
 
     def _other_members(self) -> list[str]:
@@ -165,7 +165,7 @@ class Auditing:
         """Step down when no device accepted an entry: a leader that cannot audit rejects every write in the cluster."""
         if self._consensus.leads() and self._runtime.monotonic() >= self._step_down_due_s:
             self._step_down_due_s = self._runtime.monotonic() + STEP_DOWN_EVERY_S
-            self._spawn(self._step_down())
+            self._tasks.spawn(self._step_down())
 
     async def _step_down(self) -> None:
         """Transfer the leadership to a member that can audit.
@@ -206,9 +206,3 @@ class Auditing:
     async def _serve_can_audit(self, _caller: str, _payload: bytes) -> bytes:
         await self._consensus.read_barrier(timeout_s=TEST_S)  # an outdated table may lack the device that has failed
         return b"yes" if await self.can_audit() else b""
-
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
-        task = asyncio.ensure_future(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
-        return task

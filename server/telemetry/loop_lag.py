@@ -22,6 +22,7 @@ import structlog
 
 from holdfast.cluster import beat
 from holdfast.cluster.peer.stats import RateLimitedLog
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.request import Request
 
 PROBE_S = 0.05
@@ -74,7 +75,7 @@ class LoopLagMonitor:
         one.
         """
         self._timer: asyncio.TimerHandle | None = None
-        self._reports: set[asyncio.Task[None]] = set()
+        self._reports = BackgroundTasks()
         self._due_s = self._cpu_s = 0.0
         self._probes_left = 0
         self._active = threading.Event()
@@ -119,9 +120,7 @@ class LoopLagMonitor:
         self._on_lag(lag_s)
         if lag_s > STALL_S:
             self._on_stall()
-            report = asyncio.create_task(self._report(lag_s, cpu_s - self._cpu_s, sample or Sample()))
-            self._reports.add(report)
-            report.add_done_callback(self._reports.discard)
+            self._reports.spawn(self._report(lag_s, cpu_s - self._cpu_s, sample or Sample()))
         self._cpu_s = cpu_s
 
     async def _report(self, lag_s: float, cpu_s: float, sample: Sample) -> None:

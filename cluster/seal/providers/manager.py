@@ -15,7 +15,6 @@ from contextlib import suppress
 import msgspec
 import structlog
 
-from holdfast.cluster.peer.tasks import Tasks
 from holdfast.cluster.raft.consensus import Consensus
 from holdfast.cluster.runtime import Runtime
 from holdfast.cluster.seal.providers.contract import Health, ProviderError
@@ -32,6 +31,7 @@ from holdfast.cluster.seal.providers.records import PROVIDERS_KEY, ProviderList,
 from holdfast.cluster.seal.providers.wraps import ProviderWraps
 from holdfast.cluster.seal.seal import SealManager
 from holdfast.cluster.seal.state import SealStatus
+from holdfast.common.tasks import SupervisedTasks
 from holdfast.proto.errors import FailedPrecondition, Fatal, NotFound, Unavailable
 
 CHECKS_AT_ONCE = 2
@@ -71,7 +71,7 @@ class ProviderManager:
         self._outdated: dict[str, bytes] = {}
         """Each provider's wrap that this node, as the leader, found to be under an old key version."""
         self._wake = asyncio.Event()
-        self._tasks = Tasks()
+        self._tasks = SupervisedTasks()
         self._checks: list[asyncio.Task[None]] = []
         self._turns = asyncio.Semaphore(CHECKS_AT_ONCE)
         self._undo: list[Callable[[], None]] = []

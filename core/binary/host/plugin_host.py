@@ -13,6 +13,7 @@ from typing import Any, TypeVar, cast
 
 import structlog
 
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.catalog import Entry
 from holdfast.core.binary.host.connection import Connection
@@ -87,7 +88,7 @@ class PluginHost:
         self._read = read
         self._check = check
         self._slots: dict[tuple[str, str], _Slot] = {}
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._executables: weakref.WeakValueDictionary[str, Executable] = weakref.WeakValueDictionary()
         self._copying = asyncio.Semaphore(2)
         self._draining = asyncio.Lock()
@@ -184,8 +185,7 @@ class PluginHost:
         """End all processes, wait for them, and start no more."""
         self._is_stopped = True
         self.end_all()
-        if self._tasks:
-            await asyncio.wait(self._tasks)
+        await self._tasks.wait()
 
     def _generation(self, mount_uuid: str, plugin: tuple[str, str, str]) -> tuple[Hashable, ...]:
         if self._is_stopped:
@@ -220,9 +220,7 @@ class PluginHost:
         slot.ended = asyncio.Event()
         # The process outlives the request that starts it, so it must not inherit that request's context.
         running = self._run(connection, setup, ready, slot.ended, on_failure)
-        task = asyncio.create_task(running, name="plugin", context=context_with(slot.permit))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(running, name="plugin", context=context_with(slot.permit))
         return ready
 
     async def _run(

@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote
 import structlog
 from grpc import StatusCode
 
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.binary.host.framing import (
     INT31_MAX,
     RECEIVED_BYTES_MAX,
@@ -91,7 +92,7 @@ class Server:
     def __init__(self, handler: Handler) -> None:
         self._handler = handler
         self.sockets: set[Endpoint] = set()
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._tasks = BackgroundTasks()
         self._argument_bytes = 0
 
     def accept(self) -> asyncio.Protocol:
@@ -112,9 +113,7 @@ class Server:
             endpoint.reject(stream, RpcError(StatusCode.RESOURCE_EXHAUSTED, "too many calls are in progress: retry"))
             return
         self._argument_bytes += len(stream.body)
-        task = asyncio.create_task(self._serve(endpoint, stream))
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+        self._tasks.spawn(self._serve(endpoint, stream))
 
     async def _serve(self, endpoint: _ServerSocket, stream: Stream) -> None:
         try:

@@ -16,6 +16,7 @@ from typing import Any
 import structlog
 
 from holdfast.common.insecure import Risk
+from holdfast.common.tasks import BackgroundTasks
 from holdfast.core.binary.host import catalog
 from holdfast.core.binary.host.plugin_host import PluginHost
 from holdfast.core.plugin import Field
@@ -48,7 +49,7 @@ class PluginUsers:
         self.processes = Processes(host)
         self._creations: dict[str, asyncio.Task[bytes] | None] = {}
         """The call for each ticket; None once there is no user to delete."""
-        self._running: set[asyncio.Task[bytes]] = set()
+        self._running = BackgroundTasks()
 
     def find(self, name: str, version: str) -> catalog.Entry | None:
         """Return the catalog's entry that would run. Raises InvalidArgument for a malformed version."""
@@ -168,9 +169,7 @@ class PluginUsers:
         self, config: Config, method: str, argument: Any, until: Deadline, secret: str = ""
     ) -> asyncio.Task[bytes]:
         """Begin a call that outlives its request, so that a late reply is received and a hung plugin is killed."""
-        call = asyncio.create_task(self.processes.call(config, method, argument, until, secret))
-        self._running.add(call)
-        call.add_done_callback(self._running.discard)
+        call = self._running.spawn(self.processes.call(config, method, argument, until, secret))
         call.add_done_callback(lambda done: done.cancelled() or done.exception())
         return call
 
