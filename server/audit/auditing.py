@@ -1,14 +1,12 @@
-"""Node-level auditing: events without a request, device tests, search, and step-down of a leader that cannot audit."""
+"""Node-level auditing: events without a request, device tests and search."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from itertools import compress
 
 import msgspec
-import structlog
 
 from holdfast.cluster.fail_stop import is_local_damage
 from holdfast.cluster.peer.calls import PeerCalls, serve_member
@@ -19,25 +17,17 @@ from holdfast.core.audit.devices import TEST_S, AuditDevices, enabled_devices
 from holdfast.core.audit.table import TABLE_PATH, Device, select_recording
 from holdfast.core.audit_search.cluster import ClusterSearch
 from holdfast.core.audit_search.node import NodeSearch
-from holdfast.proto.errors import HoldfastError, Unimplemented
+from holdfast.proto.errors import HoldfastError
 from holdfast.server.audit.search import SearchPeers
 from holdfast.server.audit.settings import DeviceSettings
+from holdfast.server.audit.step_down import StepDown
 from holdfast.server.members.forwarding import call_member
-from holdfast.server.process.limits import TRANSFER_TIMEOUT_S
 from holdfast.server.telemetry.metrics import Metrics
 from holdfast.storage.barrier import Barrier
 from holdfast.storage.decoding import decode_message
 from holdfast.storage.transaction import Transaction
 
-STEP_DOWN_EVERY_S = 10.0
-"""Seconds between leadership transfer attempts by a leader that cannot audit."""
-
 TEST_CALL = "audit-device-test"
-
-CAN_AUDIT_CALL = "can-audit"
-"""Releases up to 0.3.0 lack this call."""
-
-log = structlog.stdlib.get_logger("holdfast.server.audit")
 
 
 class _Test(msgspec.Struct, frozen=True, array_like=True):
@@ -62,7 +52,6 @@ class Auditing:
         self._node_id = node_id
         self._calls = calls
         serve_member(calls, TEST_CALL, self._serve_test, runtime.on_fatal)
-        serve_member(calls, CAN_AUDIT_CALL, self._serve_can_audit, runtime.on_fatal)
         self.devices = AuditDevices(
             **settings,
             node_id=node_id,
@@ -85,7 +74,14 @@ class Auditing:
         self._consensus = consensus
         self._barrier = barrier
         self._runtime = runtime
-        self._step_down_due_s = float("-inf")
+        self._step_down = StepDown(
+            devices=self.devices,
+            consensus=consensus,
+            barrier=barrier,
+            runtime=runtime,
+            calls=calls,
+            other_members=self._other_members,
+        )
         self._first_entry: asyncio.Task[None] | None = None
         self._tasks = BackgroundTasks()
 
@@ -162,47 +158,6 @@ class Auditing:
         await self.devices.event(name, data)
 
     def _outage(self) -> None:
-        """Step down when no device accepted an entry: a leader that cannot audit rejects every write in the cluster."""
-        if self._consensus.leads() and self._runtime.monotonic() >= self._step_down_due_s:
-            self._step_down_due_s = self._runtime.monotonic() + STEP_DOWN_EVERY_S
-            self._tasks.spawn(self._step_down())
-
-    async def _step_down(self) -> None:
-        """Transfer the leadership to a member that can audit.
-
-        If none can, the leader stays: each leader change discards the key shares that were submitted for a recovery.
-        """
-        others, reason = self._other_members(), "no other member can audit"
-        for node_id in compress(others, await asyncio.gather(*map(self._member_can_audit, others))):
-            if not await self._current_devices_failed():
-                log.info("audit_step_down_cancelled", reason="the audit devices have changed")
-                self._step_down_due_s = float("-inf")  # the next outage must not wait for the interval
-                return
-            try:
-                successor = await self._consensus.transfer_leadership(node_id, timeout_s=TRANSFER_TIMEOUT_S)
-            except HoldfastError as error:
-                reason = error.reason
-            else:
-                log.error("leader_cannot_audit", handed_leadership_to=successor)
-                return
-        log.error("leader_cannot_audit", not_handed_on=reason)
-
-    async def _current_devices_failed(self) -> bool:
-        """Return whether the current devices have had an outage. Those that started a step-down may have been replaced.
-
-        The barrier makes this node see any device table that the other members have tested.
-        """
-        with suppress(HoldfastError):  # without the table, judge by the devices that are open
-            await self._consensus.read_barrier(timeout_s=TEST_S)
-            await self.devices.current(Transaction(self._consensus, self._barrier()))
-        return self.devices.had_outage
-
-    async def _member_can_audit(self, node_id: str) -> bool:
-        try:
-            return bool(await call_member(self._calls, node_id, CAN_AUDIT_CALL, b"", timeout_s=TEST_S))
-        except HoldfastError as error:
-            return isinstance(error, Unimplemented)  # an earlier release cannot tell, and is given the chance
-
-    async def _serve_can_audit(self, _caller: str, _payload: bytes) -> bytes:
-        await self._consensus.read_barrier(timeout_s=TEST_S)  # an outdated table may lack the device that has failed
-        return b"yes" if await self.can_audit() else b""
+        """Step down in the background, because no device accepted an entry."""
+        if self._step_down.claim_attempt():
+            self._tasks.spawn(self._step_down.run())

@@ -59,9 +59,9 @@ MUTANTS = (
         "leadership_moves_to_a_node_that_cannot_audit",
         "the leader changes faster than the key holders can generate an operation token",
         Edit(
-            "server/audit/auditing.py",
-            "Auditing._serve_can_audit",
-            "b'yes' if await self.can_audit() else b''",
+            "server/audit/step_down.py",
+            "StepDown._serve_can_audit",
+            "b'yes' if await self._devices.can_record(txn) else b''",
             "b'yes'",
         ),
         (

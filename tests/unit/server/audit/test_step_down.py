@@ -8,7 +8,7 @@ import pytest
 from support.virtual.simulated_sites import Receiver, Site, create_members, run_sites
 
 from holdfast.proto.errors import AuditFailed
-from holdfast.server.audit.auditing import STEP_DOWN_EVERY_S
+from holdfast.server.audit.step_down import STEP_DOWN_EVERY_S
 
 
 def leads(site: Site) -> bool:
